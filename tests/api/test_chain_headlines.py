@@ -7,7 +7,7 @@ import pytest
 import meshlab
 from meshlab.api.result import format_seconds
 from meshlab.capacity.chains import summarize_chains
-from meshlab.capacity.report.consequences import Consequence
+from meshlab.capacity.report.document import Consequence
 from meshlab.model.reference_date import today
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.requests.course import round_requests

@@ -13,11 +13,11 @@ from matplotlib.figure import Figure
 
 import meshlab
 from meshlab.api.editor.fields import list_fields
+from meshlab.base.reporting.blocks import to_plain_text
 from meshlab.base.reporting.html import keep_dates_whole
 from meshlab.base.units import humanize_size, parse_with_unit
 from meshlab.capacity.chains import HEADINGS, summarize_chains
 from meshlab.capacity.report import capacity_plan, compute_answers, html
-from meshlab.capacity.report.document import to_plain_text
 from meshlab.review.interface import is_specified
 from meshlab.views.whatif_tables import render_chains
 

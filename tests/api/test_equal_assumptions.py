@@ -9,7 +9,7 @@ import pytest
 
 import meshlab
 from meshlab.api.analysis.check import ChangeChecker
-from meshlab.capacity.explore.regions import spread_over_regions
+from meshlab.capacity.explore.control_plane import spread_over_regions
 from meshlab.capacity.forecast.exhaustion import list_exhaustions
 from meshlab.model.network.internet import get_internet_routes
 from support.searches import get_designs

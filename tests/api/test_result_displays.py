@@ -16,7 +16,7 @@ import meshlab.api
 from meshlab.api.result import NotApplicable, Result, Table, as_warnings
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.base.units import humanize_duration
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage, find_unknown_storage
+from meshlab.capacity.forecast.exhaustion import describe_unknown_storage, find_unknown_storage
 from meshlab.commands.screen import format_result
 from meshlab.model.dependencies.operator_access import ACCESS_LOST
 from meshlab.review.blockers import list_blockers

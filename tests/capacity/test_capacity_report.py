@@ -12,6 +12,7 @@ import pytest
 from report_page import find_markdown_numbers, find_numbers, parse_page
 
 import meshlab
+from meshlab.base.reporting.blocks import Basis, Number, to_plain_text
 from meshlab.capacity.cost import monthly_cost
 from meshlab.capacity.report import (
     Answers,
@@ -22,7 +23,6 @@ from meshlab.capacity.report import (
     markdown,
     numbered,
 )
-from meshlab.capacity.report.document import Basis, Number, to_plain_text
 from meshlab.capacity.report.formatting import money, quantity, service, share, span
 from meshlab.capacity.whatif import Change, apply_change
 from meshlab.model import Topology

@@ -10,11 +10,11 @@ import pytest
 
 import meshlab
 from meshlab.api.orders import format_order_frame
+from meshlab.base.reporting.blocks import Table, to_plain_text
 from meshlab.capacity.explore.worker_change import WorkerChange
 from meshlab.capacity.purchasing.bill_steps import list_bill_steps
 from meshlab.capacity.purchasing.schedule import Order, Schedule
 from meshlab.capacity.report import Answers, capacity_plan, compute_answers, html, markdown
-from meshlab.capacity.report.document import Table, to_plain_text
 from meshlab.capacity.report.text import format_summary
 from meshlab.views.plots.pool_capacity import plot_bill
 

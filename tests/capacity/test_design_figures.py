@@ -8,7 +8,7 @@ import pytest
 
 import meshlab
 from meshlab.capacity.cost import monthly_cost
-from meshlab.capacity.explore import default_search
+from meshlab.capacity.explore import designs
 from meshlab.capacity.explore.dimensions import list_applicable_dimensions
 from meshlab.simulate.availability import availability
 from meshlab.simulate.latency import latency
@@ -63,7 +63,7 @@ def test_figures_agree_with_the_other_analyses(dimensions: dict[str, tuple[str, 
 
 def test_a_large_cluster_keeps_the_fix_and_names_what_was_not_varied(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = make_starter()
-    monkeypatch.setattr(default_search, "MAX_SEARCHED_PODS", 2 * default_search.count_pods(cluster))
+    monkeypatch.setattr(designs, "MAX_SEARCHED_PODS", 2 * designs.count_pods(cluster))
     search = cluster.explore(samples=SAMPLES)
     assert list(search.to_frame()["verdict"]) == ["rejected: n+1", "recommended"]
     assert search.design(search.recommended).topology == cluster.size_workers().fixed.topology

@@ -8,7 +8,7 @@ import pytest
 import meshlab
 from meshlab.capacity.explore.chains import search as chain_search
 from meshlab.capacity.explore.chains.steps import list_one_step_changes
-from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.scoring.frontier import Point, Tolerance, select_front
 from support.hosted import LARGE, build_hosted_cluster, with_offers
 from support.single_replicas import accept_single_replicas
 

@@ -8,8 +8,8 @@ import pytest
 
 import meshlab
 from meshlab.api.scaffold import init_project
+from meshlab.base.reporting.blocks import to_plain_text
 from meshlab.capacity.examples import list_example_notes
-from meshlab.capacity.report.document import to_plain_text
 from support.hosted import LARGE, build_hosted_cluster, with_offers
 
 

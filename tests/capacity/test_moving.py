@@ -15,9 +15,9 @@ from report_page import find_numbers, parse_page
 import meshlab
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.base.environment.clock import today as get_today
+from meshlab.base.reporting.blocks import Table, to_plain_text
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.moving.move import plan_move
-from meshlab.capacity.report.document import Table, to_plain_text
 from meshlab.provision.modelled.change import predict_change
 from support.generated_designs import CURRENT_LIGHTHOUSE, generate_design, three_site_design
 

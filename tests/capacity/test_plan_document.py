@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from report_page import parse_page
 
+from meshlab.base.reporting.blocks import to_plain_text
 from meshlab.capacity.provenance import describe, split_source
 from meshlab.capacity.report import (
     Answers,
@@ -27,7 +28,6 @@ from meshlab.capacity.report import (
 from meshlab.capacity.report.chapters.actions import MAX_ACTIONS, PLACE_ORDERS
 from meshlab.capacity.report.chapters.risks import rank_risks
 from meshlab.capacity.report.chapters.sources import Sources
-from meshlab.capacity.report.document import to_plain_text
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.spec import data_file, reference
 from meshlab.model.tables.loading import SourceDocument, load_source_documents

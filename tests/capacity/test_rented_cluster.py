@@ -3,7 +3,7 @@
 import pytest
 
 from meshlab.capacity.explore.scoring.choice import Figures, choose
-from meshlab.capacity.report.consequences import Consequence
+from meshlab.capacity.report.document import Consequence
 from support.hosted import LARGE, build_hosted_cluster, with_offers
 from support.single_replicas import accept_single_replicas
 

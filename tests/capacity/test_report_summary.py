@@ -9,6 +9,7 @@ import pytest
 from report_page import find_numbers, parse_page
 
 import meshlab
+from meshlab.base.reporting.blocks import to_plain_text
 from meshlab.capacity.forecast import fits
 from meshlab.capacity.report import Report, Table, capacity_plan, compute_answers, html, markdown
 from meshlab.capacity.report.answers import MAX_DRAWN_MACHINES
@@ -16,8 +17,7 @@ from meshlab.capacity.report.chapters import tables
 from meshlab.capacity.report.chapters.findings import MISSING_INPUT_TITLE
 from meshlab.capacity.report.chapters.risks import rank_risks
 from meshlab.capacity.report.chapters.sources import Sources
-from meshlab.capacity.report.consequences import RULES_BY_CONSEQUENCE, Consequence
-from meshlab.capacity.report.document import to_plain_text
+from meshlab.capacity.report.document import RULES_BY_CONSEQUENCE, Consequence
 from meshlab.capacity.report.text import format_summary
 from meshlab.model.resolved_design import resolve
 from meshlab.review.table import RULES

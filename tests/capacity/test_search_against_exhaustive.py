@@ -12,7 +12,7 @@ import pytest
 
 import meshlab
 from meshlab.capacity.cost.bill import compute_monthly_total
-from meshlab.capacity.cost.lead_times import count_sync_days
+from meshlab.capacity.cost.hardware import count_sync_days
 from meshlab.capacity.cost.offers import build_machine, list_offers
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.fits import fits

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from meshlab.capacity.report.document import Report, Table, to_plain_text
+from meshlab.base.reporting.blocks import Table, to_plain_text
+from meshlab.capacity.report.document import Report
 
 
 def find_table(report: Report, prefix: str) -> Table:

@@ -13,9 +13,9 @@ from ipywidgets import Widget
 
 import meshlab
 from meshlab.base.errors import InputError
+from meshlab.base.reporting.blocks import to_plain_text
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.report import Answers, compute_answers
-from meshlab.capacity.report.document import to_plain_text
 from meshlab.capacity.report.formatting import money, years
 from meshlab.model import Topology
 from meshlab.model.spec import reference

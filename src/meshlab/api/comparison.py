@@ -48,8 +48,8 @@ from meshlab.capacity.chains import list_replica_outages
 from meshlab.capacity.cost.payback import Payback, list_paybacks
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.sizing import size_workers
+from meshlab.capacity.forecast.exhaustion import describe_unknown_storage
 from meshlab.capacity.forecast.headroom import GROWTH
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.capacity.purchasing.schedule import build_schedule
 from meshlab.capacity.report.formatting import span
 from meshlab.model import InputError, Topology

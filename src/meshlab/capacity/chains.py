@@ -17,8 +17,7 @@ from meshlab.capacity.cost.allocation import Allocation, allocate_bill
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.traffic import MONTH_S
 from meshlab.capacity.forecast.demand import RESOURCES
-from meshlab.capacity.forecast.exhaustion import list_exhaustions
-from meshlab.capacity.forecast.unknown_storage import find_unknown_storage
+from meshlab.capacity.forecast.exhaustion import find_unknown_storage, list_exhaustions
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load, describe_unknown_loads
 from meshlab.model.chains.request_settings import get_caller_settings

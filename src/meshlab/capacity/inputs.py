@@ -36,8 +36,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from meshlab.capacity.usage.batches import UsageBatch
-    from meshlab.capacity.usage.series import Usage
-    from meshlab.prometheus.client import Prometheus
+
 
 type TableSource = str | os.PathLike[str] | pd.DataFrame | Sequence[dict[str, Any]]
 type UsageSource = (
@@ -87,7 +86,6 @@ def with_inputs[T: Topology](
         stated_tables.append(("invoices", table))
     if _is_provided(usage) or prometheus:
         from meshlab.capacity.usage.batches import add_batch, measure_batch, without_usage
-        from meshlab.capacity.usage.series import Usage
 
         end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
         loaded_usage = _read_usage(
@@ -223,16 +221,16 @@ def _load_usage_sources(source: Any) -> Iterator[Usage]:
     for item in source if isinstance(source, (list, tuple)) else [source]:
         if isinstance(item, Usage):
             yield item
-        elif isinstance(item, (str, os.PathLike)):
+            continue
+        if isinstance(item, (str, os.PathLike)):
             if str(item).lower().startswith(("http:", "https:")):  # not quoted: it may contain a password
                 raise InputError.single("usage", "must be a file, not a URL", "use the prometheus option")
-            loaded_usage = read_series(Path(item).expanduser())
-            yield Usage(tuple(from_node_dashboard(loaded_usage.series)), loaded_usage.notes)
+            usage = read_series(Path(item).expanduser())
         elif hasattr(item, "to_csv"):
-            loaded_usage = from_frame(item)
-            yield Usage(tuple(from_node_dashboard(loaded_usage.series)), loaded_usage.notes)
+            usage = from_frame(item)
         else:
             raise InputError.single("usage", f"must be files or DataFrames, got {type(item).__name__}")
+        yield Usage(tuple(from_node_dashboard(usage.series)), usage.notes)
 
 
 def describe_unused_entries(topology: Topology, kind: str, used_origins: set[str]) -> Iterator[str]:

@@ -10,9 +10,8 @@ from typing import NamedTuple
 from meshlab.base.units import humanize_duration
 from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.forecast.fits import Fit
-from meshlab.capacity.forecast.forecast import Resource
+from meshlab.capacity.forecast.forecast import Resource, summarise_capacity
 from meshlab.capacity.forecast.headroom import Headroom
-from meshlab.capacity.forecast.summary import summarise_capacity
 from meshlab.capacity.report.formatting import DAYS, MOST_YEARS
 from meshlab.model.scheduling.excepted_pods import PINNED
 

@@ -16,11 +16,10 @@ from datetime import date
 from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.explore.measures import TOLERANCE, is_worse
-from meshlab.capacity.forecast.exhaustion import describe_unknown_sizes
+from meshlab.capacity.forecast.exhaustion import describe_unknown_sizes, find_unknown_storage
 from meshlab.capacity.forecast.headroom import Headroom, PoolHeadroom
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.capacity.forecast.projection import SINGLE_NODE
-from meshlab.capacity.forecast.unknown_storage import find_unknown_storage
 from meshlab.capacity.service_changes import (
     ServiceChange,
     list_downtime_changes,

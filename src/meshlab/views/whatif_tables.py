@@ -10,8 +10,8 @@ from meshlab.capacity.chains import HEADINGS, ChainSummary
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.forecast import summarise_capacity
 from meshlab.capacity.outlook import CapacityPrediction
+from meshlab.capacity.report.answers import NOTABLE_RISK
 from meshlab.capacity.report.chapters.redundancy import describe_status
-from meshlab.capacity.report.dates import NOTABLE_RISK
 from meshlab.capacity.report.formatting import (
     DAYS,
     MOST_YEARS,

@@ -40,14 +40,14 @@ from meshlab.capacity.forecast import Recovery, fits, list_workload_sizes, recov
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.end_dates import format_amount
 from meshlab.capacity.forecast.exhaustion import find_first_limit
+from meshlab.capacity.forecast.forecast import iter_all_forecasts
 from meshlab.capacity.forecast.projection import SINGLE_NODE, count_horizon_days
-from meshlab.capacity.forecast.request_forecast import iter_all_forecasts
-from meshlab.capacity.forecast.volume_limits import describe_small_requests
+from meshlab.capacity.forecast.requirements import describe_small_requests
 from meshlab.capacity.inputs import describe_unused_inputs
 from meshlab.capacity.outlook import CapacityPrediction, DatedFinding
 from meshlab.capacity.provenance import describe, split_source
 from meshlab.capacity.purchasing.schedule import build_schedule
-from meshlab.capacity.report.dates import Runout
+from meshlab.capacity.report.answers import Runout
 from meshlab.capacity.report.formatting import DAYS, MOST_YEARS, to_sentence
 from meshlab.capacity.usage.limits import ETCD_QUOTA_BYTES
 from meshlab.capacity.usage.readings import format_rate

@@ -18,7 +18,7 @@ from meshlab.capacity.chains import (
     list_unknown_inputs,
     summarize_chains,
 )
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.forecast.exhaustion import describe_unknown_storage
 from meshlab.capacity.outcomes import check_outcomes
 from meshlab.capacity.usage.readings import list_request_notes
 from meshlab.model import Topology

@@ -23,9 +23,9 @@ from meshlab.capacity.cost.line import USER_PRICES_LABEL
 from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.measures import is_worse
-from meshlab.capacity.forecast.summary import summarise_capacity
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
-from meshlab.capacity.forecast.volume_limits import describe_small_requests
+from meshlab.capacity.forecast.exhaustion import describe_unknown_storage
+from meshlab.capacity.forecast.forecast import summarise_capacity
+from meshlab.capacity.forecast.requirements import describe_small_requests
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.regressions import Answer, answer_questions, describe_downtime_change
 from meshlab.capacity.report.formatting import span

@@ -16,7 +16,7 @@ from meshlab.capacity.explore import parse_limits
 from meshlab.capacity.explore.chain_layouts import list_variable_chains
 from meshlab.capacity.explore.chains.search import list_searched_chains, search_chains
 from meshlab.capacity.explore.measures import DAYS_PER_MONTH, DesignMeasurer
-from meshlab.capacity.explore.moving.surcharge import estimate_moving_usd
+from meshlab.capacity.explore.moving.move import estimate_moving_usd
 from meshlab.capacity.explore.variants import search_variants
 from meshlab.capacity.progress import Progress
 from meshlab.model import InputError, Topology

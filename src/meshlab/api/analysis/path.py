@@ -11,7 +11,7 @@ from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.result import build_frame
 from meshlab.base.messages.sanitize import format_count, join_names
 from meshlab.base.units import humanize_bandwidth
-from meshlab.capacity.cost.lead_times import count_sync_days
+from meshlab.capacity.cost.hardware import count_sync_days
 from meshlab.capacity.cost.offers import describe_copied_price
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign

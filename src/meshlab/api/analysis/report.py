@@ -15,11 +15,12 @@ from meshlab.api.orders import build_bill_step_frame
 from meshlab.api.result import Result, Table, build_frame, fits_repr
 from meshlab.base.environment.manual import resolve_references
 from meshlab.base.messages.warning_note import WarningNote
+from meshlab.base.reporting import blocks
 from meshlab.base.reporting.html import keep_dates_whole, render
 from meshlab.capacity.evaluated_design import Conditions
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.progress import Progress
-from meshlab.capacity.report import Signature, capacity_plan, compute_answers, document, formatting
+from meshlab.capacity.report import Signature, capacity_plan, compute_answers, formatting
 from meshlab.capacity.report.chapters import actions
 from meshlab.capacity.report.chapters.search import SearchText
 from meshlab.capacity.report.chapters.tables import TextTable
@@ -157,14 +158,14 @@ class CapacityReport(Result):
 
     @property
     def title(self) -> str:
-        return " ".join(map(document.to_plain_text, self._report.summary.headline))
+        return " ".join(map(blocks.to_plain_text, self._report.summary.headline))
 
     @property
     def notes(self) -> Sequence[str]:
         summary = self._report.summary
         notes = []
         for line in (*summary.money, *summary.details):
-            note = document.to_plain_text(line)
+            note = blocks.to_plain_text(line)
             notes.append(WarningNote(note) if note.removesuffix(".") in self.schedule.warnings else note)
         if assumed_count := sum(len(component.gaps) for component in self._topology):
             notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
@@ -201,8 +202,8 @@ class CapacityReport(Result):
     def actions(self) -> Table:
         """Return the recommended changes, most urgent first."""
         [section] = (section for section in self._report.sections if section.title == actions.TITLE)
-        tables = (block for block in section.blocks if isinstance(block, document.Table))
-        rows = ([document.to_plain_text(cell) for cell in row] for table in tables for row in table.rows)
+        tables = (block for block in section.blocks if isinstance(block, blocks.Table))
+        rows = ([blocks.to_plain_text(cell) for cell in row] for table in tables for row in table.rows)
         frame = build_frame(rows, {"priority": int, "action": str, "reason": str, "monthly_cost": str})
         if fix := self.sizing.fix:  # this table is read without the schedule
             frame = frame.replace({"action": {actions.PLACE_ORDERS: formatting.capitalise(fix.description)}})
@@ -211,7 +212,7 @@ class CapacityReport(Result):
     def __repr__(self) -> str:
         summary = self._report.summary
         lines = [
-            *map(document.to_plain_text, (*summary.headline, *summary.context)),
+            *map(blocks.to_plain_text, (*summary.headline, *summary.context)),
             *self._split_notes()[0],
             *format_risks(summary),
         ]

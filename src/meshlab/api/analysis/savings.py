@@ -30,13 +30,13 @@ from meshlab.base.messages.sanitize import format_count
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.cost.line import GIB
 from meshlab.capacity.forecast.checks import ClusterDemand
-from meshlab.capacity.forecast.dated_demand import scales_by_replicas
+from meshlab.capacity.forecast.demand import scales_by_replicas
+from meshlab.capacity.forecast.exhaustion import describe_unknown_storage
 from meshlab.capacity.forecast.spare_replicas import (
     count_spare_replicas,
     has_single_node_claim,
     place_chain_replicas,
 )
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.capacity.inputs import describe_unused_inputs
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.purchasing.patches import explain_missing_patch

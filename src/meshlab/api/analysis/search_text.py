@@ -32,7 +32,7 @@ from meshlab.capacity.explore.scoring.choice import (
     describe_rule,
 )
 from meshlab.capacity.explore.scoring.scores import ChainScore, ScoredDesign, is_slower
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.forecast.exhaustion import describe_unknown_storage
 from meshlab.model.assumptions.scope import PARTIAL_RESULT
 from meshlab.model.chains.load import describe_unknown_loads
 from meshlab.model.resolved_design import resolve

@@ -1,20 +1,26 @@
-"""Recovery actions for a Raft group (restore, replace or rebuild), with their steps and durations.
+"""Recovery actions for a Raft group (restore, replace or rebuild), with their steps, durations and risks.
 
 The quorum margin is the number of further voters that can fail. In sources, [S] means documented and [R] unverified.
 In a `GroupQuorumStatus`, `down` has the failed components, `up` the running voters, and `lost` maps each other voter to
 the failed component that contains it.
 """
 
+import math
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from math import inf
 
+import numpy as np
+from numpy.typing import NDArray
+
 from meshlab.base.messages.sanitize import join_names
-from meshlab.capacity.advise.exposure import Exposure, estimate_exposure
-from meshlab.capacity.advise.quorum_status import GroupQuorumStatus, assess_quorum
-from meshlab.model import Distribution, Machine, RaftGroup, Topology
+from meshlab.capacity.advise.quorum_status import CriticalComponent, GroupQuorumStatus, assess_quorum
+from meshlab.model import Distribution, Estimate, Machine, RaftGroup, Topology
 from meshlab.model.components import Component
 from meshlab.model.worker_replacement import APPLY
 from meshlab.simulate.parameters import Parameters
+
+SAMPLE_COUNT = 20_000
 
 
 @dataclass(frozen=True)
@@ -83,40 +89,34 @@ def _plan_restore(
     if component_name == status.group.name:
         return _plan_group_repair(topology, parameters, status, status_after.margin)
     if not restored_voters:
-        return RecoveryAction(
-            kind="restore",
-            what=f"restore {component_name}",
-            why="the voters are running but cannot reach each other",
-            steps=(
-                f"restore {component_name}",
-                f"wait for {status.group.name} to recover; it needs no other action",
-            ),
-            exposure=estimate_exposure(durations, status.critical_components),
-            after=status_after.margin,
-            keeps_data=True,
-            source=_format_repair_source(failed_component),
-            component=component_name,
-        )
-    durations.append(
-        max((topology.machine(voter).boot for voter in restored_voters), key=lambda boot: boot.mean)
-    )
-    if failed_component.kind == "machine":
-        steps = [f"bring {component_name} back with its disk intact"]
+        kind, what = "restore", f"restore {component_name}"
+        why = "the voters are running but cannot reach each other"
+        steps = [what, f"wait for {status.group.name} to recover; it needs no other action"]
     else:
-        steps = [f"restore {component_name}"]
-    if isinstance(failed_component, Machine) and failed_component.instance_type:
-        steps.append(f"if its EC2 instance is stopped, `{APPLY}` starts it, unless the cluster was imported")
-    if _is_sealed_after_restart(topology, status.group):
-        durations.append(parameters.distribution("vault.unseal-by-people"))
-        steps.append(
-            f"unseal Vault on {join_names(restored_voters)}: with a Shamir seal, a restarted pod needs the unseal keys"
-        )
-    role = "a voter" if len(restored_voters) == 1 else "voters"
-    steps.append(f"wait for {join_names(restored_voters)} to rejoin {status.group.name} as {role}")
+        voters = join_names(restored_voters)
+        kind, what = "bring-back", f"bring back {component_name}"
+        why = f"if the data on {voters} is intact, only a short Raft catch-up is needed"
+        boots = (topology.machine(voter).boot for voter in restored_voters)
+        durations.append(max(boots, key=lambda boot: boot.mean))
+        if failed_component.kind == "machine":
+            steps = [f"bring {component_name} back with its disk intact"]
+        else:
+            steps = [f"restore {component_name}"]
+        if isinstance(failed_component, Machine) and failed_component.instance_type:
+            steps.append(
+                f"if its EC2 instance is stopped, `{APPLY}` starts it, unless the cluster was imported"
+            )
+        if _is_sealed_after_restart(topology, status.group):
+            durations.append(parameters.distribution("vault.unseal-by-people"))
+            steps.append(
+                f"unseal Vault on {voters}: with a Shamir seal, a restarted pod needs the unseal keys"
+            )
+        role = "a voter" if len(restored_voters) == 1 else "voters"
+        steps.append(f"wait for {voters} to rejoin {status.group.name} as {role}")
     return RecoveryAction(
-        kind="bring-back",
-        what=f"bring back {component_name}",
-        why=f"if the data on {join_names(restored_voters)} is intact, only a short Raft catch-up is needed",
+        kind=kind,
+        what=what,
+        why=why,
         steps=tuple(steps),
         exposure=estimate_exposure(durations, status.critical_components),
         after=status_after.margin,
@@ -286,3 +286,50 @@ def _is_sealed_after_restart(topology: Topology, group: RaftGroup) -> bool:
 def _format_repair_source(component: Component) -> str:
     distribution_source = component.reliability.repair.source if component.reliability else ""
     return f"repair time of {component.name}: {distribution_source or component.source or 'no source given'}"
+
+
+@dataclass(frozen=True)
+class Exposure:
+    """The duration of a recovery action, and the probability that quorum is lost before it completes.
+
+    ``risk.mid`` is the expectation at the failure rates of the spec; ``low`` and ``high`` are the expectations at
+    the ends of the rates' intervals (all low, all high: an outer bound).
+    """
+
+    seconds: Estimate
+    risk: Estimate
+
+
+def estimate_exposure(
+    durations: Sequence[Distribution], critical_components: Sequence[CriticalComponent], *, seed: int = 0
+) -> Exposure | None:
+    """Estimate the exposure of consecutive steps with the given `durations`; return None if there are none.
+
+    Notes
+    -----
+    During the T seconds of the action, critical components fail as a Poisson process of rate r, so quorum is
+    lost with probability 1 - E[exp(-r T)]. Pairs of failures that only break quorum together are ignored,
+    because they are of second order in r T. A test compares the result with a simulation of all failures.
+    """
+
+    if not durations:
+        return None
+    rng = np.random.Generator(np.random.Philox(key=[seed, len(durations)]))
+    total_s = np.zeros(SAMPLE_COUNT)
+    for duration in durations:
+        total_s = total_s + np.asarray(duration.sample(rng, SAMPLE_COUNT))
+    method = f"{SAMPLE_COUNT} samples, seed {seed}"
+    rates = [critical.reliability for critical in critical_components]
+    low = _compute_loss_probability(sum(item.low or item.rate for item in rates), total_s)
+    mid = _compute_loss_probability(sum(item.rate for item in rates), total_s)
+    high = _compute_loss_probability(sum(item.high or item.rate for item in rates), total_s)
+    return Exposure(
+        Estimate.from_samples(total_s, method=method),
+        Estimate(low, mid, high, 0.9, f"1 - E[exp(-rate x time)], {method}"),
+    )
+
+
+def _compute_loss_probability(rate: float, durations_s: NDArray[np.float64]) -> float:
+
+    value = float(np.mean(-np.expm1(-rate * durations_s)))
+    return value if math.isfinite(value) else 1.0

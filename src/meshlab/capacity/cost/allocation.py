@@ -11,8 +11,7 @@ import numpy as np
 from meshlab.capacity.cost.bill import iter_bill_lines
 from meshlab.capacity.cost.line import sum_lines
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.usage.pods import estimate_pod_use
-from meshlab.capacity.usage.sampling import get_last_sample_date
+from meshlab.capacity.usage.sampling import estimate_pod_use, get_last_sample_date
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import is_specified
 from meshlab.model.scheduling.placement import Placement, place_on_ready_nodes

@@ -3,26 +3,25 @@
 A `PriceSampler` draws Monte Carlo samples from the rows of the price table, so each amount in USD is an array.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from meshlab.capacity.cost.line import (
     GB,
     GIB,
-    USER_PRICES_LABEL,
     BillLine,
     find_list_priced_machines,
     is_spot,
     make_hourly_line,
     make_instance_line,
     make_monthly_line,
+    make_optional_line,
     make_unpriced_line,
 )
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.traffic import Flow, list_billable_flows
 from meshlab.model import Disk, Machine, Topology
 from meshlab.model.components import LoadBalancer
@@ -30,9 +29,6 @@ from meshlab.model.hardware.billing import EBS_TYPES, get_billing_category, get_
 from meshlab.model.tables.loading import UNIT_SCALE, load_disk_table
 from meshlab.review.endpoint_host import find_own_dns_name
 from meshlab.review.interface import is_specified
-
-if TYPE_CHECKING:
-    from meshlab.capacity.cost.price_sampling import PriceSampler
 
 
 class _InstanceKind(NamedTuple):
@@ -148,12 +144,7 @@ def _price_volumes(
         for region, volumes in sorted(by_region.items()):
             size_gib = sum(disk.size for disk in volumes) / GIB
             name = f"EBS {medium}, {region}" if len(by_region) > 1 else f"EBS {medium}"
-            if sampler.has_price(medium, region):
-                yield make_monthly_line(name, medium, size_gib, sampler, region, unit="GiB")
-            else:
-                yield make_unpriced_line(
-                    name, size_gib, "GiB", f"add {medium} to {USER_PRICES_LABEL}", sampler
-                )
+            yield make_optional_line(name, medium, size_gib, "GiB", sampler, region)
             performance_pricers = {"gp3": _price_gp3_extras, "io1": _price_io1_iops, "io2": _price_io2_iops}
             if medium in performance_pricers:
                 yield from performance_pricers[medium](volumes, sampler)
@@ -230,14 +221,9 @@ def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:
     }[flow.crosses]
     monthly_usd = flow.bytes / GB * sampler.sample_price(item) * flow.price_share
     source = f"{flow.source}; {sampler.format_sources('price', item)}"
-    return BillLine(
-        f"{flow.name}, {boundary_label}",
-        float(np.median(flow.bytes)) / GB,
-        "GB",
-        monthly_usd,
-        source,
-        shares={flow.workload: 1.0} if flow.workload else {},
-    )
+    name = f"{flow.name}, {boundary_label}"
+    shares = {flow.workload: 1.0} if flow.workload else {}
+    return BillLine(name, float(np.median(flow.bytes)) / GB, "GB", monthly_usd, source, shares=shares)
 
 
 def _price_nat_traffic(
@@ -249,10 +235,5 @@ def _price_nat_traffic(
     private_fraction = sum(not machine.public_address for machine in machines) / len(machines)
     processed_gb = private_fraction * sum((flow.bytes for flow in egress), start=sampler.zeros()) / GB
     source = f"{sampler.format_sources('price', 'nat-gb')}; assumes equal traffic per instance"
-    return BillLine(
-        "NAT gateways, bytes",
-        float(np.median(processed_gb)),
-        "GB",
-        processed_gb * sampler.sample_price("nat-gb"),
-        source,
-    )
+    monthly_usd = processed_gb * sampler.sample_price("nat-gb")
+    return BillLine("NAT gateways, bytes", float(np.median(processed_gb)), "GB", monthly_usd, source)

@@ -9,9 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from meshlab.capacity.cost.aws import price_aws, price_aws_machines
-from meshlab.capacity.cost.clouds import price_other_clouds
 from meshlab.capacity.cost.hardware import OLD_PRICE_GAP
-from meshlab.capacity.cost.hosting import price_hosting
+from meshlab.capacity.cost.hosting import price_hosting, price_other_clouds
 from meshlab.capacity.cost.line import (
     GIB,
     USER_PRICES_LABEL,
@@ -77,19 +76,8 @@ def monthly_cost(
         Overrides for rows of the price table, with the same keys (see `meshlab.live.aws.prices`).
     """
     sampler = PriceSampler(samples, seed, live_prices, topology=topology)
-    method = f"{samples} samples, seed {seed}"
     lines = list(iter_bill_lines(topology, sampler))
-    items = [
-        CostItem(
-            item=line.item,
-            count=line.count,
-            unit=line.unit,
-            monthly=Estimate.from_samples(line.monthly, method=method),
-            source=line.source,
-            missing=(line.missing,) if line.missing else (),
-        )
-        for line in lines
-    ]
+    items = [_build_item(line, (line.missing,) if line.missing else (), sampler) for line in lines]
     return (*items, _build_total_item(lines, sampler))
 
 
@@ -110,16 +98,13 @@ def sample_monthly_total(
 
 
 def _build_total_item(lines: list[BillLine], sampler: PriceSampler) -> CostItem:
-    method = f"{sampler.count} samples, seed {sampler.seed}"
-    missing = tuple(line.missing for line in lines if line.missing)
-    return CostItem(
-        item="total",
-        count=1,
-        unit="",
-        monthly=Estimate.from_samples(sum_lines(lines, sampler), method=method),
-        source="",
-        missing=missing,
-    )
+    total = BillLine("total", 1, "", sum_lines(lines, sampler), source="")
+    return _build_item(total, tuple(line.missing for line in lines if line.missing), sampler)
+
+
+def _build_item(line: BillLine, missing: tuple[str, ...], sampler: PriceSampler) -> CostItem:
+    monthly = Estimate.from_samples(line.monthly, method=f"{sampler.count} samples, seed {sampler.seed}")
+    return CostItem(line.item, line.count, line.unit, monthly, line.source, missing)
 
 
 def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:

@@ -1,13 +1,18 @@
-"""What a change of a machine's size costs: per month, and once for the parts that are bought.
+"""What a change of hardware costs, per month and once, and how many days pass until it is in use.
 
 A machine's `gaps` name the fields that are assumed. `OLD_PRICE_GAP` marks a cost that could not be updated.
 """
 
+import math
+from collections.abc import Iterable
 from dataclasses import replace
+
+import numpy as np
 
 from meshlab.capacity.cost.line import GIB, HOURS_PER_MONTH
 from meshlab.capacity.cost.offers import (
     OfferSource,
+    find_machine_offer,
     fit_offer,
     is_rented,
     list_bought_machines,
@@ -22,8 +27,10 @@ from meshlab.capacity.cost.rack import (
     is_server_sized,
 )
 from meshlab.model import Disk, Machine, Topology
+from meshlab.model.chains.recovery import SyncTime
 from meshlab.model.hardware.billing import EBS_TYPES, get_billing_category, get_price_region
 from meshlab.model.health.loads import get_disk_speed
+from meshlab.simulate.input_samples import CONFIDENCE
 
 OLD_PRICE_GAP = "monthly-cost: that of the previous size"
 
@@ -46,9 +53,8 @@ def carry_cost(
     if new == old or (old.monthly_cost is None and old.purchase_cost is None and not has_price_row):
         return new
     difference = None if has_price_row else _estimate_monthly_difference(old, new, topology, sampler)
-    if (
-        difference is not None and old.purchase_cost is not None
-    ):  # New parts are depreciated with their server.
+    if difference is not None and old.purchase_cost is not None:
+        # New parts are depreciated with their server.
         parts_usd = difference * sampler.get_median_price("server-life")
         return replace(new, purchase_cost=round(old.purchase_cost + parts_usd, 2))
     if difference is None or old.monthly_cost is None:
@@ -141,3 +147,32 @@ def estimate_purchase(before: Topology, after: Topology, sampler: PriceSampler) 
             usd += sampler.get_median_price(f"server-{size}")
             usd += _price_parts(sampler, new.cores - 32, new.memory - INCLUDED_MEMORY_BYTES[size], disk_bytes)
     return usd
+
+
+def count_sync_days(sync: SyncTime) -> int:
+    """Return the whole days to allow for a sync."""
+    return math.ceil(sync.quantile(CONFIDENCE) / 86_400)
+
+
+def count_lead_days(
+    machines: Iterable[Machine], other_kinds: Iterable[str], topology: Topology, sampler: PriceSampler
+) -> int:
+    """Return an order's longest lead time: an offer's delivery, or a ``lead-time-KIND`` row of the prices."""
+    kinds = set(other_kinds)
+    delivery_days = []
+    for machine in machines:
+        offer = find_machine_offer(topology, machine)
+        if offer and offer.delivery is not None:
+            delivery_days.append(math.ceil(offer.delivery / 86_400))
+        else:
+            kinds.add(_get_lead_time_kind(machine, topology))
+    usual_days = (np.quantile(sampler.sample_price(f"lead-time-{kind}"), CONFIDENCE) for kind in kinds)
+    return max([*delivery_days, *(round(float(days)) for days in usual_days)], default=0)
+
+
+def _get_lead_time_kind(machine: Machine, topology: Topology) -> str:
+    if machine.host:
+        return "vm"
+    if is_rented(machine, topology):
+        return "rented"
+    return "server" if get_billing_category(machine, topology) == "rack" else "cloud"

@@ -1,22 +1,25 @@
-"""Costs at hosted sites. A server's rent covers its space, power and port, so only further traffic is billed."""
+"""Costs at hosted sites and at clouds other than AWS, whose prices the user supplies.
 
-from __future__ import annotations
+A server's rent covers its space, power and port, so only further traffic is billed.
+"""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from meshlab.capacity.cost.line import (
+    MONTHLY_COST_HINT,
     BillLine,
     find_list_priced_machines,
+    is_spot,
     make_hourly_line,
+    make_instance_line,
+    make_optional_line,
     make_unpriced_line,
 )
 from meshlab.capacity.cost.offers import find_machine_offer, is_rented
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.traffic import MONTH_S, sample_outgoing_traffic
 from meshlab.model import Machine, Site, Topology
-
-if TYPE_CHECKING:
-    from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.model.hardware.billing import get_price_region
 
 _TRAFFIC_ITEM = "hosted-traffic"
 _TB = 1e12
@@ -78,3 +81,28 @@ def _price_extra_traffic(site: Site, topology: Topology, sampler: PriceSampler) 
         "; ".join([sampler.format_price_source(_TRAFFIC_ITEM, region), *sources]),
         shares={part.workload: float(part.mean_rate.mean()) for part in traffic},
     )
+
+
+def price_other_clouds(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    """Yield the bill lines for machines at other clouds, by provider and instance type.
+
+    The price item ``<provider>-other`` covers volumes, addresses and traffic.
+    """
+    providers = {site.name: site.provider or site.name for site in topology.sites if site.place == "cloud"}
+    groups: dict[tuple[str, str, str, bool], list[Machine]] = {}
+    for m in find_list_priced_machines(topology, "cloud", sampler):
+        has_spot_price = bool(m.instance_type) and is_spot(m)
+        key = (providers[m.site], m.instance_type, get_price_region(m, topology), has_spot_price)
+        groups.setdefault(key, []).append(m)
+    is_multi_region = len({region for _, _, region, _ in groups}) > 1
+    for (provider, instance_type, region, _), group in sorted(groups.items()):
+        suffix = f", {region}" if is_multi_region and region else ""
+        if instance_type:
+            yield make_instance_line(f"{provider} {instance_type}{suffix}", group, region, sampler)
+        else:
+            name = f"{provider}, machines without a type{suffix}"
+            yield make_unpriced_line(name, len(group), "piece", MONTHLY_COST_HINT, sampler)
+    for provider in sorted({provider for provider, *_ in groups}):
+        item = f"{provider.lower().replace(' ', '-')}-other"
+        name = f"{provider}, volumes, addresses and traffic"
+        yield make_optional_line(name, item, 1, "month", sampler)

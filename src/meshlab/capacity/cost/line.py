@@ -1,26 +1,23 @@
 """Sampled bill lines, and helpers that determine how a machine is billed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
+import numpy as np
+from numpy.typing import NDArray
+
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import Machine, Topology
 from meshlab.model.components import Host, Site
 from meshlab.model.hardware.billing import get_billing_category
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.capacity.cost.price_sampling import PriceSampler
 
 HOURS_PER_MONTH = 730.5
 GB = 1e9
 GIB = 2**30
 USER_PRICES_LABEL = "your prices"
 """How hints refer to the user's price table."""
+MONTHLY_COST_HINT = "set the machines' `monthly-cost` in the spec"
 _SPOT_LABELS = {
     ("karpenter.sh/capacity-type", "spot"),
     ("eks.amazonaws.com/capacityType", "spot"),
@@ -76,6 +73,15 @@ def make_monthly_line(
     """Return the line for an item that has a monthly price for each `unit`."""
     monthly = sampler.sample_price(item, region) * count
     return BillLine(name, count, unit, monthly, sampler.format_price_source(item, region))
+
+
+def make_optional_line(
+    name: str, item: str, count: float, unit: str, sampler: PriceSampler, region: str = ""
+) -> BillLine:
+    """Return the line for an item with a monthly price, or a hint if the price table lacks it."""
+    if sampler.has_price(item, region):
+        return make_monthly_line(name, item, count, sampler, region, unit)
+    return make_unpriced_line(name, count, unit, f"add {item} to {USER_PRICES_LABEL}", sampler)
 
 
 def sum_lines(lines: Iterable[BillLine], sampler: PriceSampler) -> NDArray[np.float64]:

@@ -39,9 +39,8 @@ def split_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) ->
     for item in sampler.list_items():
         if item in _SCHEDULE_ITEMS:
             sampler.sample_price(item)
-    sampler.sample_price(
-        "hosted-zone", topology.aws_region
-    )  # A plan in direct mode can create one despite Omni.
+    # A plan in direct mode can create one despite Omni.
+    sampler.sample_price("hosted-zone", topology.aws_region)
     warnings = [
         *expired,
         *describe_unused_entries(topology, "prices", sampler.get_used_origins()),

@@ -4,16 +4,14 @@ A `PriceSampler` draws Monte Carlo samples from the rows of the price table, so 
 A purchase is depreciated over the months of the row ``server-life``.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from meshlab.capacity.cost.line import (
     GIB,
+    MONTHLY_COST_HINT,
     USER_PRICES_LABEL,
     BillLine,
     find_list_priced_machines,
@@ -24,14 +22,12 @@ from meshlab.capacity.cost.line import (
     make_unpriced_line,
 )
 from meshlab.capacity.cost.offers import find_purchase_cost, is_rented
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.traffic import sample_outgoing_traffic
 from meshlab.model import Machine, MachineGroup, Topology
 from meshlab.model.hardware.billing import get_billing_category
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.review.interface import is_specified
-
-if TYPE_CHECKING:
-    from meshlab.capacity.cost.price_sampling import PriceSampler
 
 INCLUDED_MEMORY_BYTES = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
 """Memory included in the ``server-16-cores`` and ``server-32-cores`` prices of ``prices.csv``."""
@@ -92,9 +88,7 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             line = make_hourly_line(name, instance_type, count, sampler)
             yield line.charge_to(m for m in others if m.instance_type == instance_type)
         else:
-            yield make_unpriced_line(
-                name, count, "piece", "set the machines' `monthly-cost` in the spec", sampler
-            )
+            yield make_unpriced_line(name, count, "piece", MONTHLY_COST_HINT, sampler)
     for size, machines in _group_by_size(colocated_machines).items():
         yield from _price_servers(size, machines, sites_with_rent, sampler)
     yield from _price_disks(colocated_machines, sampler)
@@ -171,8 +165,7 @@ def _price_servers(
     purchase_item = f"server-{size}"
     power_item = f"server-power-{size}"
     if not (sampler.has_price(purchase_item) and sampler.has_price(power_item)):
-        hint = "set the machines' `monthly-cost` in the spec"
-        yield make_unpriced_line(name, len(machines), "piece", hint, sampler).charge_to(machines)
+        yield make_unpriced_line(name, len(machines), "piece", MONTHLY_COST_HINT, sampler).charge_to(machines)
         # A larger server costs at least as much as the largest with a price.
         name, purchase_item, power_item = f"{name}, first 32", "server-32-cores", "server-power-32-cores"
     estimated = [machine for machine in machines if machine.purchase_cost is None]

@@ -5,28 +5,23 @@ the traffic of blockchain nodes to their peers and users. A `PriceSampler` draws
 of the traffic and growth tables, so rates and volumes are arrays.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
-from typing import TYPE_CHECKING
+
+import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.units import humanize_bytes
 from meshlab.capacity.cost.offers import is_rented
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import RaftGroup, Topology, Workload
 from meshlab.model.chains.load import build_chain_load
 from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.hardware.billing import get_billing_category
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.capacity.cost.price_sampling import PriceSampler
 
 MONTH_S = 2_629_800.0
 """Seconds in a month: a twelfth of a Julian year."""
@@ -85,37 +80,32 @@ def list_billable_flows(topology: Topology, sampler: PriceSampler) -> tuple[Flow
 def _estimate_consensus(topology: Topology, group: RaftGroup, sampler: PriceSampler) -> Iterator[Flow]:
     prefix = "etcd" if group.engine == "etcd" else "vault"
     follower_rate = _sample_follower_rate(topology, group, sampler)
-    for boundary in ("zones", "regions", "internet"):
-        follower_count = _count_followers_across(topology, group, boundary)
-        if follower_count:
-            rows = (f"{prefix}-entry", f"{prefix}-heartbeat", "packet-overhead")
-            yield Flow(
-                f"{group.name} consensus",
-                boundary,
-                follower_count * follower_rate * MONTH_S,
-                sampler.format_sources("traffic", *rows),
-            )
+    rows = (f"{prefix}-entry", f"{prefix}-heartbeat", "packet-overhead")
+    source = sampler.format_sources("traffic", *rows)
+    for boundary, followers in _count_remote_followers(topology, group).items():
+        yield Flow(f"{group.name} consensus", boundary, followers * follower_rate * MONTH_S, source)
+
+
+def list_group_selectors(topology: Topology, group: RaftGroup) -> list[RowSelector]:
+    """Return the selectors of the table rows that describe a Raft group's database."""
+    if group.engine == "etcd":
+        return [RowSelector("etcd")]
+    return [build_row_selector(w, topology) for w in topology.workloads if w.group == group.name]
 
 
 def _estimate_member_sync(topology: Topology, group: RaftGroup, sampler: PriceSampler) -> Iterator[Flow]:
     """Yield the traffic of full database copies from the leader to recreated voters."""
     table = load_growth_table(topology)
-    selectors = (
-        [RowSelector("etcd")]
-        if group.engine == "etcd"
-        else [build_row_selector(w, topology) for w in topology.workloads if w.group == group.name]
-    )
+    selectors = list_group_selectors(topology, group)
     rows = [row for selector in selectors for _, row in selector.select_rows(table, "size")]
     if not rows:
         return
     size = sum(sampler.sample_row(f"{group.name}/size", row) * UNIT_SCALE[row.unit] for row in rows)
-    for boundary in ("zones", "regions", "internet"):
-        follower_count = _count_followers_across(topology, group, boundary)
-        if follower_count:
-            # `member-sync` is a count per year.
-            monthly_bytes = follower_count * size * sampler.sample_traffic("member-sync") / 12
-            source = f"{sampler.format_sources('traffic', 'member-sync')}; {rows[0].source}"
-            yield Flow(f"{group.name} members made anew", boundary, monthly_bytes, source)
+    source = f"{sampler.format_sources('traffic', 'member-sync')}; {rows[0].source}"
+    for boundary, followers in _count_remote_followers(topology, group).items():
+        # `member-sync` is a count per year.
+        monthly_bytes = followers * size * sampler.sample_traffic("member-sync") / 12
+        yield Flow(f"{group.name} members made anew", boundary, monthly_bytes, source)
 
 
 def _estimate_idle_tunnels(topology: Topology, sampler: PriceSampler) -> Iterator[Flow]:
@@ -261,12 +251,13 @@ def sample_watch_rate(topology: Topology, sampler: PriceSampler) -> NDArray[np.f
     )
 
 
-def _count_followers_across(topology: Topology, group: RaftGroup, boundary: str) -> float:
-    """Return the number of followers across a boundary, averaged over all possible leaders."""
+def _count_remote_followers(topology: Topology, group: RaftGroup) -> dict[str, float]:
+    """Return the number of followers across each boundary that has any, averaged over all possible leaders."""
     places = [(machine.site, machine.zone) for machine in map(topology.machine, group.voters)]
     aws_site_names = list_aws_sites(topology)
     boundaries = [_find_boundary(leader, other, aws_site_names) for leader, other in product(places, places)]
-    return boundaries.count(boundary) / len(places) if places else 0.0
+    billed = (kind for kind in ("zones", "regions", "internet") if kind in boundaries)
+    return {kind: boundaries.count(kind) / len(places) for kind in billed}
 
 
 def _find_boundary(origin: tuple[str, str], target: tuple[str, str], aws_site_names: frozenset[str]) -> str:

@@ -89,35 +89,33 @@ class _Strategy(NamedTuple):
     larger_pods: WorkerChange = WorkerChange()
 
 
+@dataclass(eq=False)
 class ChainPlanner:
     """Plans the chains of a demand for `last_day` days, given the `fix` of its pools and disks.
 
     That fix must keep covering the loss of the `domains`. `prices` replaces the servers that the spec offers.
     """
 
-    def __init__(
-        self,
-        demand: ClusterDemand,
-        last_day: int,
-        sampler: PriceSampler,
-        fix: WorkerChange | None = None,
-        domains: Sequence[str] = (),
-        prices: Mapping[NewReplica, float] | None = None,
-    ) -> None:
-        self._demand = demand
-        self._last_day = last_day
-        self._sampler = sampler
-        self._fix = fix = fix or WorkerChange()
-        self._domains = domains or ("node",)
-        self._prices = prices
+    demand: ClusterDemand
+    last_day: int
+    sampler: PriceSampler
+    fix: WorkerChange = WorkerChange()
+    domains: Sequence[str] = ()
+    prices: Mapping[NewReplica, float] | None = None
+
+    def __post_init__(self) -> None:
         # A limit or a link that the fix raises later would hide that the requests need it sooner.
-        later = [u for u in fix.upgrades if u.kind in ("limit", *_LINK_KINDS) and u.needed_by > demand.day]
-        self._start = fix.without_upgrades(later).apply_to_machines(demand.design)
+        later = [
+            u
+            for u in self.fix.upgrades
+            if u.kind in ("limit", *_LINK_KINDS) and u.needed_by > self.demand.day
+        ]
+        self._start = self.fix.without_upgrades(later).apply_to_machines(self.demand.design)
         self._build = cache(self._apply_changes)
         self._get_servers = cache(self._list_servers)
         # None stands for what N+1 asks, which can rise with the replicas and the workloads of a Service.
         self._levels: dict[str, Level | None] = {}
-        today = get_loss_table(resolve(demand.design, demand.day).upgraded)
+        today = get_loss_table(resolve(self.demand.design, self.demand.day).upgraded)
         for service in self._start.platform.chain_services:
             name = service.main.name
             self._levels[name] = None
@@ -128,11 +126,11 @@ class ChainPlanner:
         """Return the fix with the chains' steps, without a price, and those steps."""
         found = self._follow({chain: self._choose_strategy(chain) for chain in self._levels})
         if not found.steps:
-            return self._fix, found
+            return self.fix, found
         steps = self._merge([*found.steps, *self._iter_link_steps(found.steps)])
         raised = {upgrade.target: upgrade.size for step in steps for upgrade in step.change.upgrades}
-        outdone = [u for u in self._fix.upgrades if u.target in raised and u.size <= raised[u.target]]
-        fix = self._fix.without_upgrades(outdone).followed_by(*(step.change for step in steps))
+        outdone = [u for u in self.fix.upgrades if u.target in raised and u.size <= raised[u.target]]
+        fix = self.fix.without_upgrades(outdone).followed_by(*(step.change for step in steps))
         return fix, replace(found, steps=steps)
 
     def list_replica_sets(self, chain: str) -> list[tuple[NewReplica, ...]]:
@@ -144,10 +142,10 @@ class ChainPlanner:
         return changes[-1].apply_to_machines(self._build(changes[:-1])) if changes else self._start
 
     def _resolve(self, steps: Sequence[ChainStep]) -> ResolvedDesign:
-        return resolve(self._build(tuple(step.change for step in steps)), self._demand.day)
+        return resolve(self._build(tuple(step.change for step in steps)), self.demand.day)
 
     def _get_date(self, days: int) -> date:
-        return self._demand.day + timedelta(days)
+        return self.demand.day + timedelta(days)
 
     def _follow(self, strategies: Mapping[str, _Strategy]) -> ChainFix:
         """Run the loop for some chains."""
@@ -180,10 +178,10 @@ class ChainPlanner:
         self, steps: Sequence[ChainStep], levels: Mapping[str, Level | None], first_day: int = 0
     ) -> tuple[str, EndDay] | None:
         """Return the chain that fails first after some steps, or any that fails by `first_day`."""
-        design, last_day, first = self._resolve(steps), self._last_day, None
+        design, last_day, first = self._resolve(steps), self.last_day, None
         for chain, level in levels.items():
             end = find_end_day(
-                design, chain, level, last_day, quantile=CONFIDENCE, growth=self._demand.growth_factor
+                design, chain, level, last_day, quantile=CONFIDENCE, growth=self.demand.growth_factor
             )
             if end:
                 first, last_day = (chain, end), end.days - 1
@@ -197,28 +195,25 @@ class ChainPlanner:
         """Yield the changes for a row, in the order of preference."""
         own = [step.change for step in steps if step.chain == chain]
         allowed = MAX_REPLICAS - sum(len(change.replicas) for change in own)
-        if chain_changes.count_missing_replicas(row) > allowed and strategy.larger_pods in (
-            WorkerChange(),
-            *own,
-        ):
+        can_enlarge_pods = strategy.larger_pods not in (WorkerChange(), *own)
+        if chain_changes.count_missing_replicas(row) > allowed and not can_enlarge_pods:
             return
-        yield from chain_changes.iter_upgrades(row, self._demand.design, self._get_date(end.days))
+        yield from chain_changes.iter_upgrades(row, self.demand.design, self._get_date(end.days))
         if not allowed or row.bottleneck.resource in (Resource.UPLINK, Resource.PROXY):
             return
         if strategy.larger_pods.upgrades and strategy.larger_pods not in own:
             yield strategy.larger_pods
         taken = [replica.machine for replica in _combine(steps).replicas if not replica.is_bought]
+        offered = self._get_servers(row.chain.service.workload_names, _list_hardware_changes(steps, chain))
         servers = [
             server
-            for server in self._get_servers(
-                row.chain.service.workload_names, _list_hardware_changes(steps, chain)
-            )
+            for server in offered
             if (server.is_bought or server.machine not in taken)
             and (strategy.sites is None or server.machine.site in strategy.sites)
         ]
         # The replicas for the worst loss help against the smaller ones too, so one step can add them all.
         for short in dict.fromkeys((max(end.finding.rows, key=chain_changes.count_missing_replicas), row)):
-            count = min(chain_changes.choose_batch_size(short, self._last_day - end.days), allowed)
+            count = min(chain_changes.choose_batch_size(short, self.last_day - end.days), allowed)
             yield chain_changes.choose_replicas(short, servers, count, end.finding.level)
         # Only a replica in one particular site may help, such as that near the users.
         for site in dict.fromkeys(server.machine.site for server in servers):
@@ -226,7 +221,7 @@ class ChainPlanner:
             yield chain_changes.choose_replicas(row, at_site, 1, end.finding.level)
 
     def _look_ahead(self, steps: Sequence[ChainStep], days: int) -> ResolvedDesign:
-        return self._resolve(steps).look_ahead(days, CONFIDENCE, self._demand.growth_factor)
+        return self._resolve(steps).look_ahead(days, CONFIDENCE, self.demand.growth_factor)
 
     def _find_idle_failure(self, row: LossRow, steps: Sequence[ChainStep], days: int) -> LossRow | None:
         """Return a row without any load, if it has its replicas and still fails. More capacity cannot help it."""
@@ -261,15 +256,15 @@ class ChainPlanner:
 
     def _list_servers(self, members: Sequence[str], changes: tuple[WorkerChange, ...]) -> list[NewReplica]:
         """Return the servers for the workloads of a Service, cheapest first, once the fix and some changes are made."""
-        prices = dict(self._prices or {})
-        if self._prices is None:
-            design = self._fix.followed_by(*changes).apply_to_machines(self._demand.design)
-            catalogue = ServerCatalogue(self._demand, design, self._last_day, self._sampler)
+        prices = dict(self.prices or {})
+        if self.prices is None:
+            design = self.fix.followed_by(*changes).apply_to_machines(self.demand.design)
+            catalogue = ServerCatalogue(self.demand, design, self.last_day, self.sampler)
             for member in members:
                 # Another workload of the Service gets replicas only where the main one has no server.
                 places = {server.machine.place for server in prices}
                 for server, usd in catalogue.list_priced(design.workload(member)).items():
-                    is_unchanged = server.is_bought or server.machine in self._demand.design.workers
+                    is_unchanged = server.is_bought or server.machine in self.demand.design.workers
                     if is_unchanged and server.machine.place not in places:
                         prices[server] = usd
         return sorted(prices, key=lambda server: (server.is_bought, prices[server]))
@@ -283,7 +278,7 @@ class ChainPlanner:
         row = finding.deciding_row
         assert row is not None
         larger_pods = chain_changes.iter_larger_pods(
-            row, self._fix, self._last_day - days, self._get_date(days)
+            row, self.fix, self.last_day - days, self._get_date(days)
         )
         changes = (WorkerChange(), *filter(self._leaves_capacity_for_pods, larger_pods))
         if len(changes) == 1 and row.bottleneck.resource is Resource.REPLICAS:
@@ -298,7 +293,7 @@ class ChainPlanner:
 
         def rank(strategy: _Strategy) -> tuple[object, ...]:
             plan = plans[strategy]
-            [change] = price_changes(self._start, [_combine(plan.steps)], self._sampler)
+            [change] = price_changes(self._start, [_combine(plan.steps)], self.sampler)
             lowest = min((blocker.row.loss.level or 0 for blocker in plan.blockers), default=math.inf)
             return -lowest, math.inf if change.monthly is None else round(change.monthly), change.cores
 
@@ -327,20 +322,20 @@ class ChainPlanner:
 
     def _leaves_capacity_for_pods(self, change: WorkerChange) -> bool:
         """Return whether the other pods still fit after a loss. A larger pod takes the capacity that they move to."""
-        demand = self._demand
-        variant = self._fix.followed_by(change).apply_to_machines(demand.design)
-        check = demand.check_variant(variant, self._domains)
+        demand = self.demand
+        variant = self.fix.followed_by(change).apply_to_machines(demand.design)
+        check = demand.check_variant(variant, self.domains or ("node",))
         machines = (name for limit in change.upgrades for name in variant.workload(limit.subject).machines)
         pools = {demand.pool_by_machine[name] for name in machines if name in demand.pool_by_machine}
-        return not any(find_future_shortfall(demand, check, self._last_day, pool) for pool in pools)
+        return not any(find_future_shortfall(demand, check, self.last_day, pool) for pool in pools)
 
     def _iter_link_steps(self, steps: Sequence[ChainStep]) -> Iterator[ChainStep]:
         """Yield the ports and uplinks for peer traffic: those of the fix, and those that the new replicas outgrow."""
-        demand = self._demand
-        upgrades = [upgrade for upgrade in self._fix.upgrades if upgrade.kind in _LINK_KINDS]
+        demand = self.demand
+        upgrades = [upgrade for upgrade in self.fix.upgrades if upgrade.kind in _LINK_KINDS]
         if additions := [step for step in steps if step.change.replicas]:
             design = self._resolve(additions).spec
-            exhaustions = list_exhaustions(design, demand.day, self._last_day, demand.growth_factor)
+            exhaustions = list_exhaustions(design, demand.day, self.last_day, demand.growth_factor)
             uplinks = [item for item in exhaustions if item.resource.endswith("uplink")]
             for upgrade in plan_upgrades(design, uplinks, demand.day):
                 local = (

@@ -6,7 +6,7 @@ An offer is a server that can be rented at a site. A `NewReplica` runs on its ma
 import math
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import cache, cached_property
 
@@ -82,6 +82,7 @@ def _explain_isolation(topology: Topology, machine: Machine) -> str:
     return f"a server there cannot join, because {blocker.replace(machine.name, 'it', 1)}"
 
 
+@dataclass(eq=False)
 class ServerCatalogue:
     """Lists the servers for further replicas in `design`, which is the demand's or a variant of it.
 
@@ -94,26 +95,19 @@ class ServerCatalogue:
     No new server has fewer cores than the client's minimum, even if today's servers or the pod's limit do.
     """
 
-    def __init__(
-        self,
-        demand: ClusterDemand,
-        design: Topology,
-        last_day: int,
-        sampler: PriceSampler,
-        *,
-        for_search: bool = False,
-    ) -> None:
-        self._for_search = for_search
-        self._demand = demand
-        self._design = design
-        self._last_day = last_day
-        self._sampler = sampler
-        self._requirements = RequirementCalculator(design, demand.day)
+    demand: ClusterDemand
+    design: Topology
+    last_day: int
+    sampler: PriceSampler
+    for_search: bool = False
+
+    def __post_init__(self) -> None:
+        self._requirements = RequirementCalculator(self.design, self.demand.day)
         self._price = cache(self._compute_price)
 
     @cached_property
     def _errors(self) -> set[str]:
-        return list_errors(self._design)
+        return list_errors(self.design)
 
     def list_priced(self, workload: Workload) -> dict[NewReplica, float]:
         """Return the servers for a replica of a workload, each with the USD per month that it adds.
@@ -122,7 +116,7 @@ class ServerCatalogue:
         network speed. A new server of unknown price, which is infinite, is listed only if none has a price.
         """
         spares = {}
-        for machine in list_spare_workers(self._design):
+        for machine in list_spare_workers(self.design):
             if machine.not_ready or machine.unschedulable or not self._is_set_up_for(workload, machine):
                 continue
             replica = NewReplica(workload.name, machine, is_bought=False)
@@ -130,7 +124,7 @@ class ServerCatalogue:
                 spares[replica] = self._price(replica)
         new = {}
         lifetimes = self._list_lifetimes(workload)
-        for site in get_stated_components(self._design, Site):
+        for site in get_stated_components(self.design, Site):
             for replica in self._list_at(site, workload, lifetimes):
                 new[replica] = self._price(replica)
         priced = {replica: usd for replica, usd in new.items() if math.isfinite(usd)}
@@ -140,7 +134,7 @@ class ServerCatalogue:
         """Return why `list_priced` has no new server at a site."""
         machines = sorted(self._iter_machines(site, workload), key=lambda m: (m.memory, m.cores))
         if not machines:
-            has_offers = list_offers(self._design, site.name)
+            has_offers = list_offers(self.design, site.name)
             return "no offer there has enough cores and memory" if has_offers else "it has no `offers`"
         days = min(self._list_lifetimes(workload))
         blockers = [self._find_blocker(NewReplica(workload.name, m, is_bought=True), days) for m in machines]
@@ -148,29 +142,29 @@ class ServerCatalogue:
 
     def _list_lifetimes(self, workload: Workload) -> list[int]:
         """Return the days for which a new server must hold its replica, starting with the preferred number."""
-        if not self._for_search:
-            return [self._last_day, 0]
+        if not self.for_search:
+            return [self.last_day, 0]
 
         def is_short(days: int) -> bool:
-            checks = fits(self._design, self._demand.day + timedelta(days))
+            checks = fits(self.design, self.demand.day + timedelta(days))
             return any(fit.machine in workload.machines and not fit.fits for fit in checks)
 
-        lifetimes = [*range(0, self._last_day, _LIFETIME_STEP_DAYS), self._last_day]
+        lifetimes = [*range(0, self.last_day, _LIFETIME_STEP_DAYS), self.last_day]
         first_short = bisect_left(lifetimes, True, lo=1, key=is_short)
         return [lifetimes[first_short - 1]]
 
     def _is_set_up_for(self, workload: Workload, worker: Machine) -> bool:
         """Return whether a worker has the taints, the kind of address and the firewalls of one of a chain's servers."""
-        firewalls = self._design.get_components(Firewall)
+        firewalls = self.design.get_components(Firewall)
 
         def describe(machine: Machine) -> tuple[object, ...]:
             return machine.taints, machine.public_address, [machine.name in f.machines for f in firewalls]
 
-        return any(describe(worker) == describe(self._design.machine(name)) for name in workload.machines)
+        return any(describe(worker) == describe(self.design.machine(name)) for name in workload.machines)
 
     def _compute_price(self, replica: NewReplica) -> float:
         """Return the USD per month that a replica adds to the bill; infinite if that is unknown."""
-        [change] = price_changes(self._design, [WorkerChange(replicas=(replica,))], self._sampler)
+        [change] = price_changes(self.design, [WorkerChange(replicas=(replica,))], self.sampler)
         return math.inf if change.monthly is None else round(change.monthly)
 
     def _list_at(self, site: Site, workload: Workload, lifetimes: Sequence[int]) -> list[NewReplica]:
@@ -179,7 +173,7 @@ class ServerCatalogue:
         One with a higher monthly price is listed too, if it costs less once.
         """
         replicas = [NewReplica(workload.name, m, is_bought=True) for m in self._iter_machines(site, workload)]
-        has_only_offers = all(find_machine_offer(self._design, replica.machine) for replica in replicas)
+        has_only_offers = all(find_machine_offer(self.design, replica.machine) for replica in replicas)
         if has_only_offers:
             replicas.sort(key=lambda r: (r.machine.monthly_cost is None, r.machine.monthly_cost))
         else:  # A copy may have no rent to compare.
@@ -190,7 +184,7 @@ class ServerCatalogue:
             for replica in replicas:
                 machine = replica.machine
                 kind = (machine.place, machine.host, machine.reliability, machine.network_rate)
-                offer = find_machine_offer(self._design, machine)
+                offer = find_machine_offer(self.design, machine)
                 usd_once = offer.setup_cost + (offer.purchase_cost or 0.0) if offer else 0.0
                 if usd_once < lowest_once.get(kind, math.inf) and not self._find_blocker(replica, days):
                     cheapest.append(replica)
@@ -201,7 +195,7 @@ class ServerCatalogue:
 
     def _iter_machines(self, site: Site, workload: Workload) -> Iterator[Machine]:
         """Yield what could be ordered at a site. Each has the name of the machine whose firewalls it would join."""
-        design = self._design
+        design = self.design
         loaded = [design.machine(name) for name in dict.fromkeys(list_loaded_machines(design, workload))]
         # The best templates come first: those at this site, and then those of this workload.
         loaded.sort(key=lambda machine: (machine.site != site.name, machine.name not in workload.machines))
@@ -211,7 +205,7 @@ class ServerCatalogue:
         template = next(iter(physical), None)
         if list_stated_offers(design, site.name):
             yield from self._iter_offers(list_offers(design, site.name), site, workload, template)
-            if not self._for_search:
+            if not self.for_search:
                 return
         if site.place == "hosted":
             yield from self._iter_offers(list_copies(design, site.name), site, workload, template)
@@ -237,8 +231,8 @@ class ServerCatalogue:
             if offer.cores < cores or offer.memory < workload.memory:
                 continue
             name = offer.like or (template.name if template else f"{site.name}-")
-            machine = build_machine(self._design, offer, site.name, name, template)
-            neighbours = [worker for worker in self._design.workers if worker.site == site.name]
+            machine = build_machine(self.design, offer, site.name, name, template)
+            neighbours = [worker for worker in self.design.workers if worker.site == site.name]
             if neighbours and not offer.like:
                 machine = replace(machine, nat=neighbours[0].nat, public_address=neighbours[0].public_address)
             elif not neighbours and site.place == "hosted":
@@ -256,12 +250,12 @@ class ServerCatalogue:
 
     def _shrink(self, workload: Workload, template: Machine) -> Machine:
         """Return a machine with only the CPU and memory for one replica. A pod without limits uses all of it."""
-        design = self._design
+        design = self.design
         if is_bare_metal(template, design) and is_paid_monthly(design, template):
             return self._copy(workload, template)  # The price of a smaller one to rent is unknown.
         if not (workers.has_known_size(template) and all(get_pod_limit(workload, r) for r in RESOURCES)):
             return self._copy(workload, template)
-        pod = get_lasting_size(self._demand, workload, max(self._last_day, _MIN_LASTING_DAYS))
+        pod = get_lasting_size(self.demand, workload, max(self.last_day, _MIN_LASTING_DAYS))
         return self._resize(workload, template, *find_smallest_size(design, template, pod))
 
     def _resize(self, workload: Workload, template: Machine, cores: int, memory: float) -> Machine:
@@ -273,16 +267,16 @@ class ServerCatalogue:
             resized = workers.fit_instance(template, cores, memory)
         else:
             resized = replace(template, cores=cores, memory=memory)
-        return carry_cost(template, resized, self._design, self._sampler)
+        return carry_cost(template, resized, self.design, self.sampler)
 
     def _find_blocker(self, replica: NewReplica, days: int) -> str:
         """Return why a server is unusable; empty if it holds the replica for some days, joins, and passes review.
 
         A copy of one of the chain's own servers need not fit today, because the same upgrades apply to both.
         """
-        design = WorkerChange(replicas=(replica,)).apply_to_machines(self._design)
+        design = WorkerChange(replicas=(replica,)).apply_to_machines(self.design)
         machine = design.machine(design.workload(replica.workload).machines[-1])
-        day = self._demand.day + timedelta(days)
+        day = self.demand.day + timedelta(days)
         shortages = {
             fit.resource for fit in fits(design, day) if fit.machine == machine.name and not fit.fits
         }
@@ -299,6 +293,6 @@ class ServerCatalogue:
 
     def _is_plain_copy(self, replica: NewReplica) -> bool:
         name = replica.machine.name
-        workload = self._design.workload(replica.workload)
+        workload = self.design.workload(replica.workload)
         is_own = name in workload.machines
-        return is_own and replica.machine == self._copy(workload, self._design.machine(name))
+        return is_own and replica.machine == self._copy(workload, self.design.machine(name))

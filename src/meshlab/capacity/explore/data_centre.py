@@ -90,31 +90,20 @@ def with_switches(topology: Topology, value: str) -> Topology:
             reliability = _load_switch_reliability()
         if local_link is not None:
             variant = variant.with_component(replace(local_link, reliability=None))
+        source = local_link.source if local_link is not None else reliability.source
         machine_sets = [site_machines] if value == "shared" else [[name] for name in site_machines]
         for number, machines in enumerate(machine_sets, 1):
-            variant = variant.with_component(
-                MachineGroup(
-                    name=f"tor-{site.name}" if value == "shared" else f"tor-{site.name}-{number}",
-                    technology="switch",
-                    machines=tuple(machines),
-                    reliability=reliability,
-                    source=local_link.source if local_link is not None else reliability.source,
-                )
-            )
+            name = f"tor-{site.name}" if value == "shared" else f"tor-{site.name}-{number}"
+            switch = MachineGroup(name=name, technology="switch", machines=tuple(machines))
+            variant = variant.with_component(replace(switch, reliability=reliability, source=source))
     return variant
 
 
 def _load_switch_reliability() -> Reliability:
     row = load_exploration_table()["switch-fails"]
     repair = load_exploration_table()["switch-repair"]
-    return Reliability(
-        row.mid / YEAR_S,
-        # The arguments are the median and the sigma of the logarithm.
-        Distribution.lognormal(repair.mid, 1.5),
-        row.low / YEAR_S,
-        row.high / YEAR_S,
-        row.source,
-    )
+    duration = Distribution.lognormal(repair.mid, 1.5)  # the median, and the sigma of the logarithm
+    return Reliability(row.mid / YEAR_S, duration, row.low / YEAR_S, row.high / YEAR_S, row.source)
 
 
 def list_internet_links(topology: Topology, site: str) -> list[Uplink | Link]:
@@ -174,27 +163,22 @@ def with_spare_workers(topology: Topology, value: str) -> Topology:
     only this mean. A Vault pod on the failed worker is assumed to be recreated on the spare in the same time.
     """
     count = int(value)
-    blockchain_machines = [
-        topology.machine(name)
-        for w in list_blockchain_workloads(topology)
-        for name in w.machines[: w.replicas]
-    ]
-    hosts = [m for m in dict.fromkeys(blockchain_machines) if m.reliability]
+    replicas = [(w, name) for w in list_blockchain_workloads(topology) for name in w.machines[: w.replicas]]
+    hosts = [m for m in dict.fromkeys(topology.machine(name) for _, name in replicas) if m.reliability]
     if not count or not hosts:
         return topology
     offered_load = sum(m.reliability.rate * m.reliability.repair.mean for m in hosts if m.reliability)
     blocking_probability = erlang_loss(count, offered_load)
     variant = topology
-    for workload in list_blockchain_workloads(topology):
-        for name in workload.machines[: workload.replicas]:
-            machine = topology.machine(name)
-            if machine.reliability:
-                resync = estimate_recovery(topology, workload, name).resync
-                repair = _fit_repair_with_spare(
-                    workload.role, machine.reliability.repair, resync, blocking_probability
-                )
-                reliability = replace(machine.reliability, repair=repair)
-                variant = variant.with_component(replace(machine, reliability=reliability))
+    for workload, name in replicas:
+        machine = topology.machine(name)
+        if machine.reliability:
+            resync = estimate_recovery(topology, workload, name).resync
+            repair = _fit_repair_with_spare(
+                workload.role, machine.reliability.repair, resync, blocking_probability
+            )
+            reliability = replace(machine.reliability, repair=repair)
+            variant = variant.with_component(replace(machine, reliability=reliability))
     largest_worker = max(topology.workers, key=lambda m: (m.cores, m.memory))
     for _ in range(count):
         variant, _name = add_worker(variant, largest_worker)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from meshlab.capacity.explore import control_plane, data_centre, regions, voters, workers
+from meshlab.capacity.explore import control_plane, data_centre, voters, workers
 from meshlab.model import InputError, MachineGroup, Problem, Topology
 
 
@@ -44,7 +44,7 @@ def _with_zone_spread(topology: Topology, value: str) -> Topology:
     if value == _get_zone_spread(topology):
         return topology
     if value == "regions":
-        return regions.spread_over_regions(topology)
+        return control_plane.spread_over_regions(topology)
     return control_plane.spread_over_zones(topology, int(value))
 
 

@@ -7,10 +7,15 @@ A move is one change, such as adding a node, and a plan is a vector with the num
 Bounds are the program's linear constraints. A basis is what counts as demand: the pods' requests or their measured use.
 """
 
+import ctypes
 import math
+import os
+import sys
+import threading
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -18,8 +23,7 @@ import numpy as np
 
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore import workers
-from meshlab.capacity.explore.fix_bounds import Bound, Columns, Totals
-from meshlab.capacity.explore.fix_solver import MIN_SAVING, improve, solve, trim
+from meshlab.capacity.explore.fix_bounds import Bound, Columns, Totals, expand
 from meshlab.capacity.explore.moves import Move, MoveCatalogue
 from meshlab.capacity.explore.worker_change import WorkerChange, price_changes, rank_changes
 from meshlab.capacity.forecast.checks import MEDIAN, CapacityCheck, ClusterDemand
@@ -40,6 +44,13 @@ _IMPROVEMENT_PODS = 3_000
 """The limit on pods, summed over the checks that try to improve a confirmed plan."""
 _MIN_MOVES_TO_TRIM = 12
 _MAX_TIED_NODES = 24
+MIN_SAVING = 0.02
+"""A plan replaces another only if it is cheaper by this fraction."""
+# A limit on branch-and-bound nodes, unlike one on time, gives the same plan on every computer.
+_SOLVER_OPTIONS = {"mip_rel_gap": MIN_SAVING, "node_limit": 50}
+_MAX_LISTED_PLANS = 30_000
+_TOLERANCE = 1e-9
+_STDOUT_LOCK = threading.Lock()
 
 
 def find_future_shortfall(
@@ -219,55 +230,45 @@ class FixSearch:
         return _Program(self, goal, list(moves), accepts).find_reduction()
 
 
+@dataclass(eq=False)
 class _Program:
     """The integer program for one goal and one set of moves. If a move has no price, all are weighed by size."""
 
-    def __init__(
-        self,
-        search: FixSearch,
-        goal: Goal,
-        moves: Sequence[Move],
-        accepts: Callable[[WorkerChange], bool] = bool,
-    ) -> None:
-        self._search = search
-        self._goal = goal
-        self._moves = moves
-        self._accepts = accepts
-        self._limits = np.array([move.limit for move in moves], np.int64)
+    search: FixSearch
+    goal: Goal
+    moves: Sequence[Move]
+    accepts: Callable[[WorkerChange], bool] = bool
+
+    def __post_init__(self) -> None:
+        self._limits = np.array([move.limit for move in self.moves], np.int64)
         self._failures: dict[tuple[int, ...], _Failure | None] = {}
 
     @cached_property
     def _costs(self) -> Array:
         """The USD per month of each move, or else the CPU and memory that it adds, in basis points of the cluster."""
-        if all(move.usd is not None for move in self._moves):
-            return np.array([move.usd for move in self._moves], float)
+        if all(move.usd is not None for move in self.moves):
+            return np.array([move.usd for move in self.moves], float)
 
         def sum_sizes(machines: Iterable[Machine]) -> Array:
             return sum((np.array([machine.cores, machine.memory]) for machine in machines), np.zeros(2))
 
-        total = sum_sizes(self._search.topology.machines)
+        total = sum_sizes(self.search.topology.machines)
         return np.array(
-            [1e4 * ((sum_sizes(move.after) - sum_sizes(move.before)) / total).sum() for move in self._moves]
+            [1e4 * ((sum_sizes(move.after) - sum_sizes(move.before)) / total).sum() for move in self.moves]
         )
 
     @cached_property
     def _columns(self) -> Columns:
-        return Columns(self._search.topology, self._moves, self._goal.domains)
+        return Columns(self.search.topology, self.moves, self.goal.domains)
 
     @cached_property
     def _totals(self) -> dict[str, Totals]:
         """The demand at the horizon, for each basis."""
-        demand = self._search.demand
-        check = demand.get_check(self._goal.domains)
-        return {
-            basis: Totals(
-                self._columns,
-                demand,
-                self._goal.pools,
-                check.get_sizes(basis, CONFIDENCE, self._search.last_day),
-            )
-            for basis in demand.get_growth(CONFIDENCE).bases
-        }
+        demand = self.search.demand
+        check = demand.get_check(self.goal.domains)
+        bases = demand.get_growth(CONFIDENCE).bases
+        sizes = {basis: check.get_sizes(basis, CONFIDENCE, self.search.last_day) for basis in bases}
+        return {basis: Totals(self._columns, demand, self.goal.pools, sizes[basis]) for basis in bases}
 
     def _list_bounds(self) -> list[Bound]:
         bounds = list(self._columns.iter_exclusions())
@@ -276,15 +277,15 @@ class _Program:
         return bounds
 
     def _to_change(self, plan: Array) -> WorkerChange:
-        counts = zip(self._moves, plan.tolist(), strict=True)
+        counts = zip(self.moves, plan.tolist(), strict=True)
         return WorkerChange().followed_by(*(move.repeat(count) for move, count in counts if count))
 
     def _find_failure(self, plan: Array) -> _Failure | None:
         key = tuple(plan.tolist())
         if key not in self._failures:
             change = self._to_change(plan)
-            failure = self._search.find_failure(change, self._goal)
-            if failure is None and not self._accepts(change):
+            failure = self.search.find_failure(change, self.goal)
+            if failure is None and not self.accepts(change):
                 failure = _Failure()
             self._failures[key] = failure
         return self._failures[key]
@@ -310,7 +311,7 @@ class _Program:
                 continue
             state = (shortfall.domain, shortfall.name, *shortfall.missing.values())
             repeats[state] += 1
-            if repeats[state] > _MAX_REPEATS + len(self._search.topology.zones):
+            if repeats[state] > _MAX_REPEATS + len(self.search.topology.zones):
                 return None
             factor = 2 ** (round_number // 3)  # the steps double every third round
             bounds += self._totals[failure.basis].tighten(shortfall, plan, factor)
@@ -318,15 +319,15 @@ class _Program:
 
     def find_expansions(self) -> list[WorkerChange]:
         """Return the cheapest valid change that keeps the sizes of the nodes, and any that is cheaper still."""
-        if not self._moves:
+        if not self.moves:
             return []
         bounds = self._list_bounds()
         # Even a free move costs a little, so that none is made without need, and an uncordon least.
         costs = np.maximum(
-            self._costs, [0.001 if m.change.uncordoned else 0.1 * len(m.after) for m in self._moves]
+            self._costs, [0.001 if m.change.uncordoned else 0.1 * len(m.after) for m in self.moves]
         )
         max_checks = self._count_affordable_checks()
-        keeps_size = np.array([move.keeps_size for move in self._moves])
+        keeps_size = np.array([move.keeps_size for move in self.moves])
         attempts = [self._limits]
         if not keeps_size.all():
             attempts.insert(0, self._limits * keeps_size)
@@ -347,14 +348,14 @@ class _Program:
 
     def _count_affordable_checks(self) -> int:
         """Return how many candidates may be scheduled to improve a plan: the more pods, the fewer."""
-        demand = self._search.demand
-        sizes = demand.get_check().get_sizes(REQUESTS, CONFIDENCE, self._search.last_day)
+        demand = self.search.demand
+        sizes = demand.get_check().get_sizes(REQUESTS, CONFIDENCE, self.search.last_day)
         pod_count = sum(map(len, demand.placement.nodes.values())) + int(sizes.added_replicas.sum())
         return min(_MAX_IMPROVEMENT_CHECKS, 2 + _IMPROVEMENT_PODS // max(pod_count, 1))
 
     def find_reduction(self) -> WorkerChange | None:
         """Return the valid change that saves most, or None."""
-        if not self._moves:
+        if not self.moves:
             return None
         bounds = [*self._list_bounds(), *self._totals[REQUESTS].iter_redundancy_bounds()]
         plan = self._find_valid_plan(bounds, self._costs, self._limits, ceiling=0.0)
@@ -369,3 +370,113 @@ class _Program:
                 size = f"{math.ceil(cores)} cores and {math.ceil(memory / 2**30):,} GiB"
                 return f"{name} needs at least {size} allocatable on one machine, and no priced size has that"
         return ""
+
+
+@contextmanager
+def _redirect_native_stdout() -> Iterator[None]:
+    """Send C-level output to stderr. The HiGHS of SciPy 1.17 can print a debug line, which would corrupt JSON."""
+    if sys.__stdout__ is None or sys.__stderr__ is None:
+        yield
+        return
+    with _STDOUT_LOCK:
+        original = os.dup(1)
+        try:
+            os.dup2(2, 1)
+            yield
+        finally:
+            ctypes.CDLL("ucrtbase" if os.name == "nt" else None).fflush(None)
+            os.dup2(original, 1)
+            os.close(original)
+
+
+def _build_matrix(bounds: Sequence[Bound], limits: Array) -> tuple[Array, Array]:
+    """Return the gains and the deficit of each bound that some plan misses, as fractions of what it needs."""
+    rows = np.array([np.append(b.gains, b.needed - b.current) / b.needed for b in bounds if b.needed > 0])
+    gains, deficits = rows[:, :-1], rows[:, -1]
+    gains *= expand(limits) > 0  # changes `rows` too
+    lowest_gains = gains.clip(max=0) @ expand(limits)
+    rows = np.unique(rows[lowest_gains < deficits - _TOLERANCE], axis=0)
+    return rows[:, :-1], rows[:, -1] - _TOLERANCE
+
+
+def solve(bounds: Sequence[Bound], costs: Array, limits: Array) -> Array | None:
+    """Return the cheapest plan within the bounds, or None if the solver finds none."""
+    from scipy.optimize import Bounds, LinearConstraint, milp
+
+    gains, deficits = _build_matrix(bounds, limits)
+    # The second half of the variables is 1 for each move that is made.
+    constraints = [LinearConstraint(np.hstack([np.eye(len(costs)), -np.diag(limits)]), ub=0)]
+    if len(gains):
+        constraints.append(LinearConstraint(gains, lb=deficits))
+    with _redirect_native_stdout():
+        result = milp(
+            np.append(costs, 0 * costs),
+            integrality=np.ones(2 * len(costs)),
+            bounds=Bounds(0, expand(limits)),
+            constraints=constraints,
+            options=dict(_SOLVER_OPTIONS),
+        )
+    return None if result.x is None else np.rint(result.x[: len(costs)]).astype(np.int64)
+
+
+def improve(
+    plan: Array,
+    bounds: Sequence[Bound],
+    costs: Array,
+    limits: Array,
+    is_valid: Callable[[Array], bool],
+    max_checks: int,
+) -> Array:
+    """Return a cheaper valid plan, or `plan`. The nearest and the loosest within the bounds are checked in turn."""
+    gains, deficits = _build_matrix(bounds, limits)
+    plans = _list_cheaper_plans(plan, costs, limits)
+    for row, deficit in zip(gains, deficits, strict=True):
+        plans = plans[expand(plans) @ row >= deficit]
+    slack = expand(plans) @ gains.T - deficits
+    tightness = np.exp(-10 * slack).sum(axis=1)  # dominated by the bound with the least slack
+    plans = plans[np.argsort(tightness, kind="stable")]
+    for number in range(max_checks):
+        if not len(plans):
+            break
+        if number % 2:
+            candidate = plans[0]  # the one with the most slack
+        else:
+            distances = np.abs(plans - plan).sum(axis=1)
+            candidate = plans[distances.argmin()]
+        if is_valid(candidate):
+            plan = candidate
+            plans = plans[plans @ costs < (1 - MIN_SAVING) * (plan @ costs)]
+        else:  # a part of it would fail too
+            plans = plans[(plans > candidate).any(axis=1)]
+    return plan
+
+
+def trim(plan: Array, costs: Array, is_valid: Callable[[Array], bool]) -> Array:
+    """Return a valid plan with up to a fifth fewer of each move, found by bisection. It suits plans of many nodes."""
+    best, share = plan, 1.0
+    for step in (0.12, 0.06, 0.03):
+        candidate = np.rint((share - step) * plan).astype(np.int64)
+        if candidate @ costs < best @ costs and is_valid(candidate):
+            best, share = candidate, share - step
+    return best
+
+
+def _list_cheaper_plans(plan: Array, costs: Array, limits: Array) -> Array:
+    """Return the plans of few moves, and those that differ from `plan` by few moves. All costs must be positive."""
+    ceiling = (1 - MIN_SAVING) * (plan @ costs)
+    steps = np.eye(len(plan), dtype=np.int16)
+    # The search starts from the empty plan, and from `plan` without up to two moves. Each level adds one move.
+    drops = np.vstack([0 * steps[:1], steps[plan > 0]])
+    level = np.vstack([drops[:1], *(plan - drop - drops for drop in drops)]).astype(np.int16)
+    level = np.unique(level[(level >= 0).all(axis=1) & (level @ costs < ceiling)], axis=0)
+    last_moves = np.zeros(len(level), np.int64)
+    levels = [level]
+    while len(level):
+        # Moves are added in the order of their numbers, so that each combination appears once.
+        is_allowed = (np.arange(len(plan)) >= last_moves[:, None]) & (level < limits)
+        rows, last_moves = np.nonzero(is_allowed & ((level @ costs)[:, None] + costs < ceiling))
+        if len(rows) + sum(map(len, levels)) > _MAX_LISTED_PLANS:
+            break
+        level = level[rows] + steps[last_moves]
+        levels.append(level)
+    return np.vstack(levels)

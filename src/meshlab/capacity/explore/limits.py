@@ -60,54 +60,33 @@ def parse_limits(
         A service or request type is unknown, or a value is not a valid fraction or duration.
     """
     problems: list[Problem] = []
-    availability = _parse_assignments(
-        "--min-availability",
-        arguments=min_availability,
-        valid_names=tuple(services),
-        unit_kind="share",
-        example="0.999",
-        problems=problems,
-    )
-    latency_s = _parse_assignments(
-        "--max-latency",
-        arguments=max_latency,
-        valid_names=(*COMPARED_REQUEST_TYPES, *latency_names),
-        unit_kind="duration",
-        example="50ms",
-        problems=problems,
-    )
+
+    def parse(
+        option: str, arguments: Iterable[str], names: tuple[str, ...], unit_kind: Any
+    ) -> dict[str, float]:
+        example = "0.999" if unit_kind == "share" else "50ms"
+        values: dict[str, float] = {}
+        for argument in arguments:
+            name, _, text = argument.partition("=")
+            message, hint = "", f"use {name}={example}"
+            if name in names:
+                try:
+                    values[name] = parse_with_unit(text, unit_kind)
+                    if unit_kind == "share" and not 0 < values[name] < 1:
+                        message = "availability must be between 0 and 1"
+                except UnitError as error:
+                    message = str(error)
+            else:
+                message, hint = f"unknown name {name!r}", suggest_choice(name, names)
+            if message:
+                problems.append(Problem(f"{option} {argument}", 0, 0, message, hint))
+        return values
+
+    availability = parse("--min-availability", min_availability, tuple(services), "share")
+    latency_s = parse("--max-latency", max_latency, (*COMPARED_REQUEST_TYPES, *latency_names), "duration")
     if problems:
         raise InputError(problems)
     return Limits(horizon, float("inf") if budget is None else budget, availability, latency_s)
-
-
-def _parse_assignments(
-    option: str,
-    arguments: Iterable[str],
-    valid_names: tuple[str, ...],
-    unit_kind: Any,
-    example: str,
-    problems: list[Problem],
-) -> dict[str, float]:
-    values: dict[str, float] = {}
-    for argument in arguments:
-        location = f"{option} {argument}"
-        name, _, text = argument.partition("=")
-        if name not in valid_names:
-            problems.append(
-                Problem(location, 0, 0, f"unknown name {name!r}", suggest_choice(name, valid_names))
-            )
-            continue
-        try:
-            values[name] = parse_with_unit(text, unit_kind)
-        except UnitError as error:
-            problems.append(Problem(location, 0, 0, str(error), f"use {name}={example}"))
-            continue
-        if unit_kind == "share" and not 0 < values[name] < 1:
-            problems.append(
-                Problem(location, 0, 0, "availability must be between 0 and 1", f"use {name}={example}")
-            )
-    return values
 
 
 def check_fit(topology: Topology, day: date) -> Iterator[ConstraintViolation]:

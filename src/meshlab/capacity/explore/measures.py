@@ -1,7 +1,5 @@
 """Measure what a design offers besides its chains: each service's downtime, its latency, and how long it lasts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

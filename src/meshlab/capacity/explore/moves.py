@@ -191,14 +191,8 @@ class MoveCatalogue:
         for template in self._list_templates(group):
             for size in ("1x", *sizes):
                 machine = template if size == "1x" else self._resize(template, size)
-                move = Move(
-                    change=WorkerChange(added=(machine,)),
-                    before=(),
-                    after=(machine,),
-                    usd=None,
-                    limit=limit,
-                    keeps_size=size == "1x",
-                )
+                change = WorkerChange(added=(machine,))
+                move = Move(change, (), (machine,), usd=None, limit=limit, keeps_size=size == "1x")
                 if machine.host in hosts:
                     yield from self._iter_guest_additions(move, machine, hosts[machine.host])
                 elif size != "1x" and _has_guessed_price(machine):

@@ -4,8 +4,6 @@ The N+1 date comes from scheduling each pod, so it can be earlier than the day o
 A basis is what counts as demand: the pods' requests or their measured use. `members` are the names of a pool's nodes.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -201,13 +199,8 @@ def _sum_capacity(machines: Iterable[Machine], members: set[str], loss: Loss | N
 def _sum_changed_capacity(
     demand: ClusterDemand, change: WorkerChange, members: set[str], loss: Loss | None, resource: str
 ) -> float:
-    change = replace(
-        change,
-        added=tuple(m for m in change.added if m.name in members),
-        dedicated=(),
-        upgrades=(),
-        replicas=(),
-    )
+    added = tuple(machine for machine in change.added if machine.name in members)
+    change = replace(change, added=added, dedicated=(), upgrades=(), replicas=())
     machines = change.apply_to_machines(demand.topology).machines
     added_names = {machine.name for machine in machines if machine.name not in demand.topology}
     return _sum_capacity(machines, members | added_names, loss, resource)

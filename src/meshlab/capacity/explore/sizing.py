@@ -29,12 +29,11 @@ from meshlab.capacity.explore.worker_change import WorkerChange, price_changes
 from meshlab.capacity.forecast.chain_machines import list_unplaced_chains, size_chain_machine
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.end_dates import describe_shortfall
-from meshlab.capacity.forecast.exhaustion import find_first_limit, list_exhaustions
+from meshlab.capacity.forecast.exhaustion import find_first_limit, find_unknown_storage, list_exhaustions
 from meshlab.capacity.forecast.headroom import GROWTH, Headroom, PoolHeadroom
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.capacity.forecast.projection import NETWORK, SINGLE_NODE, count_horizon_days
 from meshlab.capacity.forecast.shortfalls import Shortfall
-from meshlab.capacity.forecast.unknown_storage import find_unknown_storage
 from meshlab.capacity.progress import Progress
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.assumptions.scope import NODES
@@ -285,14 +284,8 @@ class Sizing:
     def _check_chains(self, topology: Topology) -> ConstraintViolation | None:
         design = resolve(topology, self.day)
         for service in topology.platform.chain_services:
-            end = find_end_day(
-                design,
-                service.main.name,
-                None,
-                self.last_day,
-                quantile=CONFIDENCE,
-                growth=self.demand.growth_factor,
-            )
+            chain, growth = service.main.name, self.demand.growth_factor
+            end = find_end_day(design, chain, None, self.last_day, quantile=CONFIDENCE, growth=growth)
             row = end and end.finding.deciding_row
             # Having only one replica must not reject a variant, or no variants of such a cluster could be compared.
             if row and (row.is_available or row.chain.load.is_known):
@@ -415,19 +408,8 @@ def size_pools(
         _advise_on_requests(pools[pool.name], demand.design, request_changes, sampler)
         for pool in headroom.pools
     )
-    return Sizing(
-        headroom,
-        demand.day,
-        end,
-        domains,
-        options,
-        uncovered,
-        ordered_pools,
-        demand=demand,
-        stages=tuple(stages),
-        request_changes=request_changes,
-        blockers=chain_fix.blockers,
-    )
+    sizing = Sizing(headroom, demand.day, end, domains, options, uncovered, ordered_pools, demand=demand)
+    return replace(sizing, stages=tuple(stages), request_changes=request_changes, blockers=chain_fix.blockers)
 
 
 def _size_dedicated_workers(demand: ClusterDemand, end: date) -> tuple[tuple[Workload, Machine], ...]:

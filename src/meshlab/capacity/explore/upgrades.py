@@ -15,8 +15,7 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.data_centre import list_internet_links
 from meshlab.capacity.forecast.fits import fits
 from meshlab.capacity.forecast.headroom import Exhaustion
-from meshlab.capacity.forecast.requirements import get_claim_bytes
-from meshlab.capacity.forecast.volume_limits import resize_claim
+from meshlab.capacity.forecast.requirements import get_claim_bytes, resize_claim
 from meshlab.capacity.usage.limits import fills_disk, find_component, format_resource_name, get_spec_limit
 from meshlab.capacity.usage.summary import NEARLY_FULL_FRACTION
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload

@@ -13,8 +13,13 @@ from itertools import count
 from meshlab.capacity.cost.bill import sample_monthly_total
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import list_variable_chains
-from meshlab.capacity.explore.default_search import DefaultSearch, plan_default_search
-from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME, Design, generate_designs
+from meshlab.capacity.explore.designs import (
+    CURRENT_DESIGN_NAME,
+    DefaultSearch,
+    Design,
+    generate_designs,
+    plan_default_search,
+)
 from meshlab.capacity.explore.dimensions import select_dimensions
 from meshlab.capacity.explore.exploration import Exploration, Variants
 from meshlab.capacity.explore.limits import (
@@ -86,9 +91,7 @@ def search_variants(
     preparation(0, 1, "generating the designs")
     candidates = generate_designs(topology, plan.choices, explicit=bool(stated), fixes=sizing.options)
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, measurer.seed, topology=topology)
-    variant_scorer = _VariantScorer(
-        today=topology, scorer=scorer, measurer=measurer, limits=limits, sizing=sizing, sampler=sampler
-    )
+    variant_scorer = _VariantScorer(topology, scorer, measurer, limits, sizing, sampler)
     varies_voters = "voters" in plan.choices
     steps = StepCounter(len(candidates), progress)
     designs: dict[str, ScoredDesign] = {}
@@ -117,14 +120,7 @@ def search_variants(
         ignored_limits=ignored,
         refinement=refined.refinement,
     )
-    return _conclude(
-        variants=variants,
-        chosen=chosen,
-        baseline=designs[refined.name],
-        scorer=scorer,
-        limits=limits,
-        seed=measurer.seed,
-    )
+    return _conclude(variants, chosen, designs[refined.name], scorer, limits, measurer.seed)
 
 
 def _require_connected_machines(topology: Topology) -> None:

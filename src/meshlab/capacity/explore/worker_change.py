@@ -116,18 +116,10 @@ class WorkerChange:
         changes = (self, *others)
         resizes = [resize for change in changes for resize in change.resizes]
         size, resized = resizes[0] if resizes else ("1x", ())
-        combined = WorkerChange(size, resized, other_sizes=tuple(resizes[1:]))
-        for change in changes:
-            combined = replace(
-                combined,
-                added=combined.added + change.added,
-                uncordoned=combined.uncordoned + change.uncordoned,
-                removed=combined.removed + change.removed,
-                dedicated=combined.dedicated + change.dedicated,
-                upgrades=combined.upgrades + change.upgrades,
-                replicas=combined.replicas + change.replicas,
-            )
-        return combined
+        parts: dict[str, Any] = {}
+        for name in ("added", "uncordoned", "removed", "dedicated", "upgrades", "replicas"):
+            parts[name] = tuple(part for change in changes for part in getattr(change, name))
+        return WorkerChange(size, resized, other_sizes=tuple(resizes[1:]), **parts)
 
     @property
     def has_larger_parts(self) -> bool:
@@ -163,13 +155,8 @@ class WorkerChange:
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data."""
         added = [
-            {
-                "like": machine.name,
-                "zone": machine.zone,
-                "host": machine.host,
-                "instance_type": machine.instance_type,
-            }
-            for machine in self.new_workers
+            {"like": m.name, "zone": m.zone, "host": m.host, "instance_type": m.instance_type}
+            for m in self.new_workers
         ]
         upgrades = [vars(upgrade) | {"needed_by": str(upgrade.needed_by)} for upgrade in self.upgrades]
         return {

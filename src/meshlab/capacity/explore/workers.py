@@ -345,24 +345,20 @@ def resize_machine(machine: Machine, value: str) -> Machine:
     """Return a machine resized by a factor or to an instance type; raise `InputError` if there is no such size."""
     current_type = instance_type(machine.instance_type)
     new_type = instance_type(value)
-    fields: dict[str, Any]
-    if new_type is None and current_type is None:
+    if new_type is None:
         cpu_factor, memory_factor = _parse_factors(value)
-        fields = {
-            "instance_type": "",
-            "cores": math.ceil(machine.cores * cpu_factor),
-            "memory": machine.memory * memory_factor,
-        }
-    else:
-        if new_type is None and current_type is not None:
-            new_type = _find_scaled_type(current_type, *_parse_factors(value))
-        if current_type is None or new_type is None or new_type.provider != current_type.provider:
-            message = f"{machine.name} ({machine.instance_type or 'no instance type'}) is not available in this size"
-            raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
-        if new_type == current_type:
-            return machine
-        fields = _derive_type_fields(machine, current_type, new_type)
-    return replace(machine, **fields)
+        if current_type is None:
+            cores = math.ceil(machine.cores * cpu_factor)
+            return replace(machine, instance_type="", cores=cores, memory=machine.memory * memory_factor)
+        new_type = _find_scaled_type(current_type, cpu_factor, memory_factor)
+    if current_type is None or new_type is None or new_type.provider != current_type.provider:
+        message = (
+            f"{machine.name} ({machine.instance_type or 'no instance type'}) is not available in this size"
+        )
+        raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
+    if new_type == current_type:
+        return machine
+    return replace(machine, **_derive_type_fields(machine, current_type, new_type))
 
 
 def fit_instance(machine: Machine, cores: float, memory: float) -> Machine:

@@ -4,10 +4,9 @@ Start with `fits` for today's capacity and the module `forecast` for the future.
 """
 
 from meshlab.capacity.forecast.fits import Fit, fits
-from meshlab.capacity.forecast.forecast import Resource
+from meshlab.capacity.forecast.forecast import Resource, summarise_capacity
 from meshlab.capacity.forecast.recovery import Recovery, recoveries
-from meshlab.capacity.forecast.summary import summarise_capacity
-from meshlab.capacity.forecast.workload_sizes import list_workload_sizes
+from meshlab.capacity.forecast.requirements import list_workload_sizes
 
 __all__ = [
     "Fit",

@@ -12,8 +12,7 @@ from meshlab.capacity.cost.line import GIB
 from meshlab.capacity.cost.offers import fit_offer, is_rented
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.demand import REQUESTS
-from meshlab.capacity.forecast.requirements import RequirementCalculator, get_claim_bytes
-from meshlab.capacity.forecast.volume_limits import resize_claim
+from meshlab.capacity.forecast.requirements import RequirementCalculator, get_claim_bytes, resize_claim
 from meshlab.capacity.usage.summary import NEARLY_FULL_FRACTION
 from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.hardware.billing import get_billing_category
@@ -83,12 +82,9 @@ def size_chain_machine(
     if instance:
         machine = replace(template, instance_type=instance.name, cores=instance.cores, memory=instance.memory)
     else:
-        machine = replace(
-            template,
-            instance_type="",
-            cores=round_up_to_stock_size(needed_cores),
-            memory=round_up_to_stock_size(needed_memory / GIB) * GIB,
-        )
+        stock_cores = round_up_to_stock_size(needed_cores)
+        stock_memory = round_up_to_stock_size(needed_memory / GIB) * GIB
+        machine = replace(template, instance_type="", cores=stock_cores, memory=stock_memory)
     hardware_gaps = ("cores:", "memory:", "disks:", "instance-type:")
     machine = replace(
         machine,

@@ -6,16 +6,16 @@ rate grows. `domains` are the kinds of loss: node, host, zone and site. The N+1 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import date
 from functools import cache, cached_property, partial
 from typing import NamedTuple
 
-from meshlab.capacity.forecast.dated_demand import DatedDemand
 from meshlab.capacity.forecast.demand import (
     MEASURED_USE,
     REQUESTS,
     RESOURCES,
+    DatedDemand,
     Demand,
     DemandSources,
     SizeProjection,
@@ -114,14 +114,7 @@ class ClusterDemand:
         never_lost = {node.name for node, pool in standby.items() if zone_counts[pool] > 1}
         variant = replace(self.topology, components=(*self.topology.components, *standby))
         pools = self.pool_by_machine | {node.name: pool for node, pool in standby.items()}
-        return CapacityCheck(
-            self,
-            variant,
-            cluster=CompiledCluster(variant),
-            pool_by_machine=pools,
-            domains=domains,
-            never_lost=never_lost,
-        )
+        return CapacityCheck(self, variant, CompiledCluster(variant), pools, domains, never_lost)
 
     def check_variant(
         self, variant: Topology, domains: Sequence[str], new_machine_pools: Mapping[str, str] | None = None
@@ -201,31 +194,28 @@ class ClusterDemand:
         return tuple(marked)
 
 
+@dataclass(eq=False)
 class CapacityCheck:
     """Finds the shortfalls of one topology under a cluster's demand. An empty `pool` stands for all pools."""
 
-    def __init__(
-        self,
-        demand: ClusterDemand,
-        topology: Topology,
-        cluster: CompiledCluster,
-        pool_by_machine: Mapping[str, str],
-        domains: Sequence[str],
-        never_lost: Collection[str] = (),
-    ) -> None:
-        self.topology = topology
-        self.cluster = cluster
-        self._demand = demand
-        self._losses = FailureDomains(topology, pool_by_machine, domains, never_lost)
-        rules = ExceptionRules.from_cluster(topology, cluster, demand.rules.stuck)
-        self.pods = PodCheck(topology, cluster, self._losses, rules, self._count_needed_pods)
+    demand: ClusterDemand
+    topology: Topology
+    cluster: CompiledCluster
+    pool_by_machine: Mapping[str, str]
+    domains: Sequence[str]
+    never_lost: Collection[str] = ()
+
+    def __post_init__(self) -> None:
+        self._losses = FailureDomains(self.topology, self.pool_by_machine, self.domains, self.never_lost)
+        rules = ExceptionRules.from_cluster(self.topology, self.cluster, self.demand.rules.stuck)
+        self.pods = PodCheck(self.topology, self.cluster, self._losses, rules, self._count_needed_pods)
         self._projections: dict[tuple[str, float], SizeProjection] = {}
         self._use_checks: dict[float, list[UseCheck]] = {}
         self._results: dict[tuple[str, bytes], Shortfall | None] = {}
 
     def _count_needed_pods(self, workload: Workload) -> int:
         """Ask the original topology about an unchanged workload; a variant would recognise all software again."""
-        original = self._demand.topology
+        original = self.demand.topology
         is_unchanged = workload.name in original and original[workload.name] is workload
         return (original if is_unchanged else self.topology).pods_needed(workload)
 
@@ -237,11 +227,11 @@ class CapacityCheck:
     def get_needs(self, basis: str, quantile: float, days: float) -> WorkloadSizes:
         """Return the same as `get_sizes`, except that a chain may need less than it requests."""
         if (basis, quantile) not in self._projections:
-            growth = self._demand.get_growth(quantile)
+            growth = self.demand.get_growth(quantile)
             demands = (*growth.requests, *(growth.pod_use if basis == MEASURED_USE else ()))
             self._projections[basis, quantile] = SizeProjection(self.topology, demands)
-        sizes = self._projections[basis, quantile].get_sizes(days * self._demand.growth_factor)
-        return self._demand.dated.apply(self.topology, sizes, days)
+        sizes = self._projections[basis, quantile].get_sizes(days * self.demand.growth_factor)
+        return self.demand.dated.apply(self.topology, sizes, days)
 
     def iter_shortfalls(
         self, basis: str, quantile: float, days: float, pool: str = ""
@@ -285,10 +275,10 @@ class CapacityCheck:
         if quantile not in self._use_checks:
             self._use_checks[quantile] = [
                 UseCheck(self.topology, self.cluster, self._losses, use)
-                for use in self._demand.get_growth(quantile).node_use
+                for use in self.demand.get_growth(quantile).node_use
             ]
-        growth_days = days * self._demand.growth_factor
+        growth_days = days * self.demand.growth_factor
         for check in self._use_checks[quantile]:
-            yield from check.iter_shortfalls(growth_days, pool, self._demand.dated.get_cluster_scale(days))
+            yield from check.iter_shortfalls(growth_days, pool, self.demand.dated.get_cluster_scale(days))
         for check in self._use_checks[quantile]:
             yield from check.iter_exhausted_nodes(growth_days, pool, rebalanced=rebalanced)

@@ -7,16 +7,16 @@ are drawn from measurements where they exist, and otherwise from the rows of the
 A workload's `RowSelector` picks its rows, and ``sampler(selector, quantity)`` draws from them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from statistics import fmean
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.traffic import sample_leader_rate, sample_watch_rate
 from meshlab.capacity.forecast.requirements import (
     ETCD_ROW_SELECTOR,
@@ -48,20 +48,17 @@ from meshlab.model.tables.loading import load_traffic_table
 from meshlab.review.interface import is_specified
 from meshlab.simulate.input_samples import GrowthSampler
 
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
+Samples = NDArray[np.float64]
 
-    from meshlab.capacity.cost.price_sampling import PriceSampler
-
-    Samples = NDArray[np.float64]
-
-_MeasurementsByResource = dict[tuple[str, str], list[Measurement]]
+_Measurements = dict[tuple[str, str], list[Measurement]]
 """The measurements by component and resource."""
+type _Consumers = Mapping[str, ResourceConsumer]
 DAY_S = 86_400.0
 _NOSPACE_CONSEQUENCE = (
     "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it"
 )
 _VOLUME_FULL_CONSEQUENCE = "writes to the volume fail"
+_RAFT_FULL_CONSEQUENCE = "writes fail because Raft cannot append to its log"
 _NODE_FULL_CONSEQUENCES = {
     "cores": "pods compete for CPU",
     "memory": "pods are evicted or OOM-killed",
@@ -107,6 +104,10 @@ class _UsageSamples(NamedTuple):
     growth_sources: tuple[str, ...]
     measured: bool = False
 
+    @classmethod
+    def from_trend(cls, measurement: Measurement, used: Samples, daily: Samples) -> _UsageSamples:
+        return cls(used, daily, measurement.source, (measurement.source,), measured=True)
+
     def to_consumption(
         self, subject: str, resource: str, limit: float, consequence: str, users: Sequence[str] = ()
     ) -> ResourceConsumption:
@@ -118,8 +119,7 @@ class _UsageSamples(NamedTuple):
         )
 
 
-@dataclass(frozen=True)
-class ResourceConsumer:
+class ResourceConsumer(NamedTuple):
     """A workload's name and the selector for its table rows."""
 
     name: str
@@ -141,7 +141,7 @@ def sample_consumption(
         for workload in topology.all_workloads
     }
     responses = sample_responses(topology, sampler) if traffic_sampler else []
-    measured: _MeasurementsByResource = {}
+    measured: _Measurements = {}
     for measurement in list_measurements(topology):
         measured.setdefault((measurement.subject, measurement.resource), []).append(measurement)
         if traffic_sampler or measurement.resource == "storage":
@@ -184,15 +184,12 @@ def sample_consumption(
             yield consumption
 
 
-def _has_trend(measured: _MeasurementsByResource, subject: str, resource: str) -> bool:
+def _has_trend(measured: _Measurements, subject: str, resource: str) -> bool:
     return any(measurement.trend.fitted for measurement in measured.get((subject, resource), ()))
 
 
 def _group_by_disk(
-    topology: Topology,
-    machine: Machine,
-    pods: Sequence[Workload],
-    consumers_by_name: Mapping[str, ResourceConsumer],
+    topology: Topology, machine: Machine, pods: Sequence[Workload], consumers_by_name: _Consumers
 ) -> dict[Disk, list[ResourceConsumer]]:
     """Return a consumer for each volume that holds data, by disk. The largest data disk is always listed."""
     largest = find_data_disk(machine)
@@ -215,24 +212,15 @@ def _sample_data_size(
     A history that is too short is only extended with a growth rate that the user has stated.
     """
     if measurement and measurement.trend.fitted:
-        return _UsageSamples(
-            *sample_measurement(measurement, sampler),
-            measurement.source,
-            (measurement.source,),
-            measured=True,
-        )
+        return _UsageSamples.from_trend(measurement, *sample_measurement(measurement, sampler))
     rows = sampler.select_rows(selector, "growth")
     sources = sampler.list_sources(selector, "growth")
     if measurement:
         if measurement.resource != "storage" or not any(row.origin for _, row in rows):
             return None
         level = measurement.trend.level
-        return _UsageSamples(
-            np.full(sampler.count, level),
-            sampler.sample_daily_growth(selector, "growth", level),
-            measurement.source,
-            sources,
-        )
+        daily = sampler.sample_daily_growth(selector, "growth", level)
+        return _UsageSamples(np.full(sampler.count, level), daily, measurement.source, sources)
     if not sampler.has_rows(selector, "size"):
         return None
     daily_growth = sampler(selector, "growth") if rows else np.zeros(sampler.count)
@@ -268,7 +256,7 @@ def _sample_disk_space(
     disk: Disk,
     consumers: Sequence[ResourceConsumer],
     sampler: GrowthSampler,
-    measured: _MeasurementsByResource,
+    measured: _Measurements,
 ) -> Iterator[ResourceConsumption]:
     """Yield a data disk unless it is measured: from the machine's own rows, or as the sum of its local volumes."""
     if not disk.size or not is_specified(machine, "disks"):
@@ -336,7 +324,7 @@ def _sample_requests(
     machine: Machine,
     resource: str,
     pods: Sequence[Workload],
-    consumers_by_name: Mapping[str, ResourceConsumer],
+    consumers_by_name: _Consumers,
     sampler: GrowthSampler,
     calculator: RequirementCalculator,
 ) -> Iterator[ResourceConsumption]:
@@ -391,10 +379,7 @@ def _sample_requests(
 
 
 def _sample_pod_limits(
-    topology: Topology,
-    sampler: GrowthSampler,
-    calculator: RequirementCalculator,
-    measured: _MeasurementsByResource,
+    topology: Topology, sampler: GrowthSampler, calculator: RequirementCalculator, measured: _Measurements
 ) -> Iterator[ResourceConsumption]:
     """Yield the CPU and memory of each chain pod against its limit. Without measurements, it needs the minimum."""
     for workload, resource in product(topology.workloads, _CHAIN_CONSEQUENCES):
@@ -405,9 +390,7 @@ def _sample_pod_limits(
         pods = (measurement and measurement.pod_count) or workload.replicas
         if measurement and measurement.trend.fitted:
             used, daily = (samples / pods for samples in sample_measurement(measurement, sampler))
-            usage = _UsageSamples(
-                used.clip(max=limit), daily, measurement.source, (measurement.source,), measured=True
-            )
+            usage = _UsageSamples.from_trend(measurement, used.clip(max=limit), daily)
         else:
             minimum = calculator.for_workload(workload, resource)
             if measurement:
@@ -473,7 +456,7 @@ def _add_responses(peers: ResourceConsumption, responses: Sequence[SampledRespon
 def _sample_uplinks(
     topology: Topology,
     sampler: GrowthSampler,
-    consumers_by_name: Mapping[str, ResourceConsumer],
+    consumers_by_name: _Consumers,
     responses: Sequence[SampledResponses],
 ) -> Iterator[ResourceConsumption]:
     """Yield each site's route to the internet, with its own blockchain traffic and that which it forwards."""
@@ -532,7 +515,7 @@ def _sample_wireguard_load(
 
 
 def _sample_databases_and_volumes(
-    topology: Topology, sampler: GrowthSampler, consumers_by_name: Mapping[str, ResourceConsumer]
+    topology: Topology, sampler: GrowthSampler, consumers_by_name: _Consumers
 ) -> Iterator[tuple[str, ResourceConsumption]]:
     """Yield each database, and each volume that its claim limits, with the volume's name."""
     for group in topology.raft_groups:
@@ -547,11 +530,7 @@ def _sample_databases_and_volumes(
             quota = group.quota or ETCD_QUOTA_BYTES
             yield DATA_VOLUME, usage.to_consumption(group.name, "database quota", quota, _NOSPACE_CONSEQUENCE)
     for workload in topology.all_workloads:
-        consequence = (
-            "writes fail because Raft cannot append to its log"
-            if workload.group
-            else _VOLUME_FULL_CONSEQUENCE
-        )
+        consequence = _RAFT_FULL_CONSEQUENCE if workload.group else _VOLUME_FULL_CONSEQUENCE
         for volume in list_data_volumes(workload):
             # `_sample_disk_space` covers a volume that fills its disk.
             if not workload.claims or fills_disk(topology, workload, volume):

@@ -5,40 +5,49 @@ slow growth. Each is None if it is beyond the horizon. A `Headroom` is the N+1 r
 """
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import date, timedelta
 
 import numpy as np
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_size
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.chain_machines import list_unplaced_chains
 from meshlab.capacity.forecast.checks import MEDIAN, ClusterDemand
 from meshlab.capacity.forecast.consumption import ResourceConsumption, sample_consumption
-from meshlab.capacity.forecast.dated_demand import scales_by_replicas
+from meshlab.capacity.forecast.demand import scales_by_replicas
+from meshlab.capacity.forecast.fits import fits
 from meshlab.capacity.forecast.forecast import compute_days_left, pick_quantiles
 from meshlab.capacity.forecast.headroom import GROWTH, Exhaustion, Headroom, PoolHeadroom
-from meshlab.capacity.forecast.present_shortages import iter_present_shortages
 from meshlab.capacity.forecast.projection import count_horizon_days, find_headroom
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage, find_unknown_storage
+from meshlab.capacity.forecast.requirements import RequirementCalculator
 from meshlab.capacity.progress import Progress
-from meshlab.model import Topology, Workload
+from meshlab.model import Machine, Topology, Workload
 from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.chains.load import describe_unknown_loads
+from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.components import is_specified
 from meshlab.model.hardware.disks import find_volume_disk
-from meshlab.model.health.loads import format_in_unit
+from meshlab.model.health.loads import format_in_unit, list_loads
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.imported_chains import list_chains
 from meshlab.model.resolved_design import count_days_until, resolve, without_workloads
+from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.model.tables.metrics import MIN_FREE_FRACTION
 from meshlab.simulate.input_samples import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
 
 _HOLDING = ("holds", "no-growth-data")
 _INTERVAL = (0.05, MEDIAN, 0.95)
+_ADVICE = {
+    "data size": "add `size` and `growth` rows to the growth table, or supply `usage`",
+    "data growth": "add a `growth` row to the growth table, or supply more `usage`",
+    "disk size": "set the machines' `disks`",
+}
 
 
 def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress | None = None) -> Headroom:
@@ -284,3 +293,103 @@ def _iter_unknown_hardware(design: Topology, chains: Sequence[Workload]) -> Iter
             f"Whether the backup uplink of {first_few(names)} suffices is unknown; "
             "set its `bandwidth` and the chains' `mode`"
         )
+
+
+def iter_present_shortages(topology: Topology, day: date, since: date) -> Iterator[Exhaustion]:
+    """Yield the speeds, disk sizes and chain memory limits that are below their need on `day`, dated `since`.
+
+    A disk that an import assumed is left out, because it justifies no order.
+    """
+
+    def build(
+        subject: str,
+        resource: str,
+        limit: float,
+        needed: float,
+        unit: str = "B",
+        users: tuple[str, ...] | None = None,
+    ) -> Exhaustion:
+        users = (subject,) if users is None else users
+        dates, use = (since,) * 4, (needed,) * 3
+        return Exhaustion(subject, resource, unit, users, limit, needed, *dates, use, use, is_measured=False)
+
+    for load in list_loads(topology, place(topology).count_pods()):
+        if load.is_short and not (load.disk and load.is_assumed):
+            yield build(load.subject, load.resource, load.high, load.needed, load.unit, load.users)
+    chains = [workload for workload in topology.workloads if workload.is_blockchain]
+    has_local_volumes = any(workload.local_storage() for workload in topology.all_workloads)
+    for fit in fits(topology, day) if chains or has_local_volumes else ():
+        if fit.resource.startswith("storage") and not fit.fits and fit.machine in topology:
+            machine = topology[fit.machine]
+            if isinstance(machine, Machine) and is_specified(machine, "disks"):
+                resource = fit.resource.replace("storage", "disk space")
+                yield build(machine.name, resource, fit.available, fit.used)
+    if chains:
+        calculator = RequirementCalculator(topology, day)
+        for chain in chains:
+            memory = calculator.for_workload(chain, "memory")
+            limit = get_pod_limit(chain, "memory")
+            if 0 < memory.asked < memory.least and 0 < limit < memory.least:
+                yield build(chain.name, "memory", limit, memory.least)
+
+
+def find_unknown_storage(design: Topology) -> dict[str, str]:
+    """Return what each such chain lacks: its ``data size``, its ``data growth`` or a ``disk size``."""
+    missing = {chain.name: _find_missing_input(design, chain) for chain in list_chains(design)}
+    return {name: quantity for name, quantity in missing.items() if quantity}
+
+
+def describe_unknown_storage(design: Topology, workloads: Collection[str] | None = None) -> str:
+    """Say what some workloads lack, by default all, and how to supply it; empty if they lack nothing."""
+    chains: dict[str, list[str]] = {}
+    for name, quantity in find_unknown_storage(design).items():
+        if workloads is None or name in workloads:
+            chains.setdefault(quantity, []).append(name)
+    return ". ".join(
+        f"The {quantity} of {join_truncated(names, 4)} is unknown, so storage may run out at any time: "
+        + _ADVICE[quantity]
+        for quantity, names in chains.items()
+    )
+
+
+def _find_missing_input(design: Topology, chain: Workload) -> str:
+    machines = [design.machine(name) for name in chain.machines if name and chain.volume == "local"]
+    disks = {machine.name: find_volume_disk(design, machine, chain) for machine in machines}
+    known = _list_known(design, chain.name, build_row_selector(chain, design))
+    known_by_disk = [
+        _list_known(
+            design,
+            name,
+            RowSelector(name, user_rows_only=True),
+            skip_system_disk=bool(disk and not disk.system),
+        )
+        for name, disk in disks.items()
+    ]
+    if known_by_disk:  # What is known of the disk of every replica is known of the chain.
+        known |= set.intersection(*known_by_disk)
+    for quantity in ("size", "growth"):
+        if quantity not in known:
+            return f"data {quantity}"
+    has_disk_sizes = all(
+        disk and disk.size and is_specified(design.machine(name), "disks") for name, disk in disks.items()
+    )
+    return "" if has_disk_sizes or "limit" in known else "disk size"
+
+
+def _list_known(
+    design: Topology, subject: str, selector: RowSelector, skip_system_disk: bool = False
+) -> set[str]:
+    """Return which of ``size``, ``growth`` and ``limit`` the tables and measurements give for a chain or a machine."""
+    table = load_growth_table(design)
+    known = {quantity for quantity in ("size", "growth") if selector.select_rows(table, quantity)}
+    for measurement in design.inputs.measurements:
+        if (measurement.subject, measurement.resource) != (subject, "storage"):
+            continue
+        if skip_system_disk and measurement.part in ("/", "/var"):
+            continue
+        known.add("size")
+        if measurement.trend.fitted:
+            known.add("growth")
+        if measurement.limit:
+            known.add("limit")
+    return known

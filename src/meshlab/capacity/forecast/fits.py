@@ -6,7 +6,7 @@ A `ResourceRequirement` has a workload's request (`asked`), and its software's m
 
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import date
 from ipaddress import ip_network
 
@@ -59,10 +59,13 @@ class Fit:
     resource: str
     used: float
     available: float
-    fits: bool
-    reason: str
+    fits: bool = field(init=False)
+    reason: str = ""
     unknown: str = ""
     advice: str = ""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "fits", not self.reason)
 
 
 def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
@@ -83,10 +86,8 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     calculator = RequirementCalculator(topology, day)
     placement = place_on_ready_nodes(topology)
     workloads_by_machine = {
-        machine.name: [
-            (topology.workload(name), count) for name, count in placement.pods_on(machine.name).items()
-        ]
-        for machine in topology.machines
+        m.name: [(topology.workload(name), count) for name, count in placement.pods_on(m.name).items()]
+        for m in topology.machines
     }
     loads = list_loads(topology, placement.count_pods())
     disk_loads: dict[str, list[Load]] = {}
@@ -95,10 +96,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     for machine in topology.machines:
         workload_counts = workloads_by_machine[machine.name]
         machine_fits = [
-            _check_cpu_or_memory(machine, workload_counts, resource, calculator)
-            for resource in ("cores", "memory")
-        ]
-        machine_fits += [
+            *(_check_cpu_or_memory(machine, workload_counts, key, calculator) for key in ("cores", "memory")),
             *_check_storage(machine, workload_counts, topology, calculator),
             *map(_check_speed, disk_loads.get(machine.name, ())),
         ]
@@ -132,9 +130,9 @@ def _check_hosts(topology: Topology) -> Iterator[Fit]:
                 f"the machines on {host.name} have {format_resource_amount(resource, sum(sizes))}, "
                 f"but it has {format_resource_value(resource, available)}"
             )
-            fit = Fit(host.name, resource, used=sum(sizes), available=available, fits=True, reason="")
+            fit = Fit(host.name, resource, used=sum(sizes), available=available)
             if max(sizes) > available:
-                yield replace(fit, fits=False, reason=message)
+                yield replace(fit, reason=message)
             else:
                 yield replace(fit, advice=message)
 
@@ -147,14 +145,14 @@ def _check_replica_space(space: ReplicaSpace) -> Fit:
     if space.unsized:
         missing_input = f"data disks of {first_few(space.unsized)}, where {demand}; set `disks` in the spec"
         return _make_unchecked_fit(subject, "storage", missing_input)
-    fit = Fit(subject, "storage", used=space.needed, available=space.available, fits=True, reason="")
+    fit = Fit(subject, "storage", used=space.needed, available=space.available)
     supply = f"{humanize_bytes(space.available)} on {space.nodes} storage nodes"
     if space.unplaced:
         reason = f"{demand}, but there is only {supply}"
         if space.needed <= space.available:
             reason = f"{demand}, which do not fit on separate nodes, although there is {supply}"
         assumed = " (size assumed during import)" if space.assumed else ""
-        return replace(fit, fits=False, reason=reason + assumed)
+        return replace(fit, reason=reason + assumed)
     advice = []
     if space.needed > space.available * space.profile.usable_share:
         advice.append(
@@ -174,25 +172,14 @@ def _check_other_requests(machine: Machine, placement: Placement) -> Iterator[Fi
         if resource in ("cores", "memory") or not (used or resource == "pods"):
             continue
         if math.isinf(limit):
-            yield _make_unknown_fit(
-                machine.name,
-                resource,
-                f"allocatable {resource}",
-                resource if resource == "ephemeral-storage" else "extended-resources",
-            )
+            key = resource if resource == "ephemeral-storage" else "extended-resources"
+            yield _make_unknown_fit(machine.name, resource, f"allocatable {resource}", key)
         else:
             reason = (
                 f"{machine.name} needs {format_resource_amount(resource, used)}, "
                 f"its limit is {format_resource_value(resource, limit)}"
             )
-            yield Fit(
-                machine.name,
-                resource,
-                used,
-                available=limit,
-                fits=used <= limit,
-                reason=reason if used > limit else "",
-            )
+            yield Fit(machine.name, resource, used, limit, reason if used > limit else "")
 
 
 def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fit]:
@@ -205,18 +192,10 @@ def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fi
         workload = topology.workload(pending.workload)
         if workload.is_expendable:
             continue  # a placeholder is meant to stay Pending when its capacity is needed
-        desired_pods = len(placement.nodes[workload.name])
-        running_pods = placement.running(workload.name)
+        desired_pods, running_pods = len(placement.nodes[workload.name]), placement.running(workload.name)
         for resource in pending.insufficient or ("pods",):
-            request_per_pod = workload.requests[resource]
-            yield Fit(
-                workload.name,
-                resource,
-                used=request_per_pod * desired_pods,
-                available=request_per_pod * running_pods,
-                fits=False,
-                reason=f"cannot schedule {pending}",
-            )
+            needed, placed = (workload.requests[resource] * pods for pods in (desired_pods, running_pods))
+            yield Fit(workload.name, resource, needed, placed, f"cannot schedule {pending}")
 
 
 def _list_unknown_workloads(topology: Topology, placement: Placement) -> Iterator[Fit]:
@@ -309,14 +288,14 @@ def _check_cpu_or_memory(
         # Talos' recommendation allows for add-ons such as CoreDNS, but not for Vault or a blockchain.
         add_ons = sum(requirement.effective for requirement in requirements if not requirement.advised)
         system_requirement = replace(
-            system_requirement, advised=calculator.get_talos_recommendation(machine, resource) - add_ons
+            system_requirement, advised=calculator.for_talos(machine, resource).advised - add_ons
         )
     # On a worker with pods, count Talos' overhead but name only the workloads in messages.
     unlisted_requirement = system_requirement if machine.role == "worker" and requirements else None
     total_fit = _compare_with_capacity(
         machine.name, resource, available, [system_requirement, *requirements], unlisted_requirement
     )
-    minimum = calculator.get_talos_minimum(machine, resource)
+    minimum = calculator.for_talos(machine, resource).least
     reasons = [total_fit.reason] if total_fit.reason and total_fit.used >= minimum else []
     if not reasons and available < minimum:
         reasons.append(
@@ -334,22 +313,11 @@ def _check_cpu_or_memory(
     for (workload, _), requirement in zip(workload_counts, requirements, strict=True):
         if 0 < requirement.asked < requirement.least and not total_fit.reason:
             low_request_messages.append(_describe_low_request(workload, requirement, resource, calculator))
-    missing_input = (
-        f"{resource} used by {first_few(unsized_workloads, 6)}; set `{resource}` in the spec"
-        if unsized_workloads
-        else ""
-    )
+    missing_input = ""
+    if unsized_workloads:
+        missing_input = f"{resource} used by {first_few(unsized_workloads, 6)}; set `{resource}` in the spec"
     used = max(total_fit.used, minimum) if available < minimum else total_fit.used
-    return Fit(
-        machine.name,
-        resource,
-        used,
-        available,
-        fits=not reasons,
-        reason="; ".join(reasons),
-        unknown=missing_input,
-        advice="; ".join(advice),
-    )
+    return Fit(machine.name, resource, used, available, "; ".join(reasons), missing_input, "; ".join(advice))
 
 
 def _compare_with_capacity(
@@ -361,12 +329,8 @@ def _compare_with_capacity(
 ) -> Fit:
     """Compare total requirements with capacity. `unlisted_requirement` is counted but left out of messages."""
     used = round(sum(requirement.effective for requirement in requirements), 6)
-    users = [
-        requirement.name
-        for requirement in requirements
-        if requirement.effective and requirement is not unlisted_requirement
-    ]
-    users = list(dict.fromkeys(users))
+    listed = (need for need in requirements if need.effective and need is not unlisted_requirement)
+    users = list(dict.fromkeys(need.name for need in listed))
     shortfall = (
         f"{format_users_need(users)} {format_resource_amount(resource, used, available)}, "
         f"{subject} has {format_resource_value(resource, available)}"
@@ -375,11 +339,7 @@ def _compare_with_capacity(
     recommended = round(
         sum(max(requirement.advised, requirement.effective) for requirement in requirements), 6
     )
-    below_recommended = [
-        requirement
-        for requirement in requirements
-        if 0 < requirement.least <= requirement.asked < requirement.advised
-    ]
+    below_recommended = [need for need in requirements if 0 < need.least <= need.asked < need.advised]
     advice = [
         f"{requirement.name} requests {format_resource_amount(resource, requirement.asked)}, "
         f"recommended: {format_resource_value(resource, requirement.advised)}"
@@ -390,16 +350,7 @@ def _compare_with_capacity(
         recommended_text = format_resource_amount(resource, recommended)
         user_names = " and ".join(users) if len(users) < 3 else first_few(users)
         advice = [f"{recommended_text} recommended for {user_names}, {available_text} available"]
-    return Fit(
-        subject,
-        resource,
-        used,
-        available,
-        fits=not reason,
-        reason=reason,
-        unknown="",
-        advice="" if reason else "; ".join(advice),
-    )
+    return Fit(subject, resource, used, available, reason, advice="" if reason else "; ".join(advice))
 
 
 def _check_storage(
@@ -432,9 +383,7 @@ def _check_storage(
                 f"{machine.name}'s {system_disk.name} has {humanize_size(system_disk.size)}"
             )
             resource = name_disk_resource("storage", machine, system_disk)
-            yield Fit(
-                machine.name, resource, used=minimum, available=system_disk.size, fits=False, reason=reason
-            )
+            yield Fit(machine.name, resource, minimum, system_disk.size, reason)
 
 
 def _check_disk_space(
@@ -488,14 +437,7 @@ def _is_reported(load: Load) -> bool:
 def _check_speed(load: Load) -> Fit:
     """Check the IOPS or throughput of a disk, a network interface, or a site's route to the internet."""
     if load.is_short:
-        return Fit(
-            load.subject,
-            load.resource,
-            used=load.needed,
-            available=load.high,
-            fits=False,
-            reason=load.describe(),
-        )
+        return Fit(load.subject, load.resource, load.needed, load.high, load.describe())
     if load.needed > load.low or not load.low:
         description, key = _SPEED_INPUTS.get(load.quantity, (load.resource, load.quantity))
         return _make_unknown_fit(load.subject, load.resource, description, key)
@@ -507,32 +449,29 @@ def _check_speed(load: Load) -> Fit:
 
 
 def _make_unchecked_fit(subject: str, resource: str, missing_input: str) -> Fit:
-    return Fit(subject, resource, used=0.0, available=0.0, fits=True, reason="", unknown=missing_input)
+    return Fit(subject, resource, used=0.0, available=0.0, unknown=missing_input)
 
 
 def _make_unknown_fit(subject: str, resource: str, description: str, key: str) -> Fit:
     return _make_unchecked_fit(subject, resource, f"{description}; set `{key}` in the spec")
 
 
-def _check_node_count(topology: Topology) -> tuple[Fit, ...]:
+def _check_node_count(topology: Topology) -> Iterator[Fit]:
     """Check the node count against the Kubernetes limit and the number of subnets in the pod CIDR."""
     if not topology.machines:
-        return ()
+        return
     subnet_count = 2.0 ** max(0, NODE_CIDR_PREFIX_LENGTH - ip_network(topology.networks.pods).prefixlen)
     count = float(len(topology.machines))
     limit = min(MAX_NODES, subnet_count)
     if subnet_count < count <= MAX_NODES and not all(is_specified(s, "pods") for s in topology.services):
-        return (
-            _make_unknown_fit(
-                topology.name, "nodes", "pod CIDR (the assumed one is too small)", "networks.pods"
-            ),
+        yield _make_unknown_fit(
+            topology.name, "nodes", "pod CIDR (the assumed one is too small)", "networks.pods"
         )
+        return
     description = (
         f"the pod CIDR {topology.networks.pods} has subnets for"
         if subnet_count <= MAX_NODES
         else "Kubernetes allows"
     )
     reason = "" if count <= limit else f"the cluster has {count:g} nodes, but {description} only {limit:g}"
-    return (
-        Fit(topology.name, resource="nodes", used=count, available=limit, fits=count <= limit, reason=reason),
-    )
+    yield Fit(topology.name, "nodes", count, limit, reason)

@@ -1,6 +1,7 @@
-"""Forecast when each limited resource runs out, as (limit - usage) / daily growth per Monte Carlo sample."""
+"""Forecast when each limited resource runs out, as (limit - usage) / daily growth per Monte Carlo sample.
 
-from __future__ import annotations
+A chain's requests run out when they fill its Service with nothing down. N+1 ends earlier: see `overloads`.
+"""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
@@ -10,18 +11,26 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_size
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.consumption import DAY_S, ResourceConsumption, sample_consumption
-from meshlab.capacity.forecast.fits import format_users_need
+from meshlab.capacity.forecast.fits import Fit, format_users_need
 from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE
-from meshlab.model import Estimate, Topology
+from meshlab.model import Estimate, Topology, Workload
+from meshlab.model.chains.load import ChainLoad, build_chain_load
+from meshlab.model.resolved_design import resolve
+from meshlab.model.tables.clients import RowSelector
 from meshlab.model.tables.loading import classify_sources, load_growth_table
 from meshlab.simulate.input_samples import GrowthSampler
 from meshlab.simulate.paths.hops import replace_infinities
+from meshlab.simulate.verdict.rates import find_request_limit
 
 REQUESTS = "requests"
 """The resource whose use is the peak rate of a chain's Service."""
+_RATE_QUANTILES = (0.001, 0.01, 0.05, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.95, 0.99, 0.999)
+_RATE_SAMPLES = 1001
+_RATE_METHOD = "quantiles of the growth rate"
 
 
 @dataclass(frozen=True)
@@ -213,3 +222,128 @@ def _summarise_usage(samples: NDArray[np.float64], method: str) -> Estimate:
     positions = np.array([0.05, 0.5, 0.95]) * (len(samples) - 1)
     low, mid, high = np.interp(positions, np.arange(len(samples)), np.sort(samples)).tolist()
     return Estimate(low, mid, high, 0.9, method)
+
+
+@dataclass(frozen=True)
+class CapacitySummary:
+    """The result of the capacity checks, as sentences for the user.
+
+    ``shortages`` describes resources that are insufficient. ``unknown`` describes missing inputs. ``scarce``
+    describes resources that are below the recommended amount, and cores that are below a workload's minimum.
+    """
+
+    shortages: tuple[str, ...]
+    unknown: tuple[str, ...]
+    scarce: tuple[str, ...]
+
+    @property
+    def verdict(self) -> str:
+        """The overall result. It is "everything fits" only if no input is unknown."""
+        if self.shortages:
+            return f"does not fit: {'; '.join(self.shortages)}"
+        return "no shortfall found, but some sizing inputs are unknown" if self.unknown else "everything fits"
+
+
+def find_shortfalls(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple[Fit | Resource, ...]:
+    """Return the checks and forecasts that do not fit, omitting forecasts that repeat a check."""
+    shortfalls: dict[tuple[str, str], Fit | Resource] = {
+        (fit.machine, fit.resource): fit for fit in fits if not fit.fits
+    }
+    for forecast in resources:
+        if not forecast.fits:
+            shortfalls.setdefault(
+                (forecast.subject, forecast.resource.replace("disk space", "storage")), forecast
+            )
+    return tuple(shortfalls.values())
+
+
+def summarise_capacity(fits: Iterable[Fit], resources: Iterable[Resource]) -> CapacitySummary:
+    """Combine fit checks and forecasts into a summary without duplicates."""
+    checks = tuple(fits)
+    reasons = [shortfall.reason for shortfall in find_shortfalls(checks, resources)]
+    return CapacitySummary(
+        tuple(dict.fromkeys(reasons)),
+        _group_by_message((fit.unknown, fit.machine) for fit in checks),
+        _group_by_message((fit.advice, fit.machine) for fit in checks),
+    )
+
+
+def _group_by_message(messages: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+    """Return each distinct message, prefixed with the machines it applies to."""
+    machines: dict[str, list[str]] = {}
+    for text, machine in messages:
+        if text:
+            machines.setdefault(text, []).append(machine)
+    return tuple(f"{join_truncated(names, 5)}: {text}" for text, names in machines.items())
+
+
+@dataclass(frozen=True)
+class RequestForecast(SampledForecast):
+    """The forecast of a Service's peak, with the demand steps of `load`. Any growth factor is already applied."""
+
+    load: ChainLoad
+
+    def project_use(self, days: float, probabilities: Iterable[float]) -> tuple[float, ...]:
+        return tuple(self.load.get_scale(days) * rate for rate in super().project_use(days, probabilities))
+
+
+def iter_all_forecasts(
+    topology: Topology, growth: float, samples: int, seed: int, day: date | None
+) -> Iterator[SampledForecast]:
+    """Yield the forecast of each resource, and then of each chain's requests. `growth` moves no demand step."""
+    for forecast in iter_sampled_forecasts(topology, samples, seed, day):
+        yield forecast.scale(growth)
+    yield from _iter_request_forecasts(topology, day, growth)
+
+
+def _iter_request_forecasts(topology: Topology, day: date | None, growth: float) -> Iterator[RequestForecast]:
+    """Yield the forecast of each chain whose rate and limit are known, with growth multiplied by `growth`."""
+    for service in topology.platform.chain_services:
+        load = build_chain_load(topology, service.main, day, growth=growth)
+        limit = find_request_limit(resolve(topology, day), service.main.name) if load.rate.level else None
+        if limit is None:
+            continue
+        ramps = [build_chain_load(topology, service.main, day, q, growth).rate for q in _RATE_QUANTILES]
+        shares = np.linspace(0.0, 1.0, _RATE_SAMPLES)
+        level = np.interp(shares, _RATE_QUANTILES, [ramp.level for ramp in ramps])
+        daily = np.interp(shares, _RATE_QUANTILES, [max(ramp.daily_growth, 0.0) for ramp in ramps])
+        measured = [
+            item
+            for item in topology.inputs.rates
+            if item.resource == REQUESTS and item.subject in service.workload_names
+        ]
+        consumption = ResourceConsumption(
+            subject=service.main.name,
+            resource=REQUESTS,
+            unit="requests/s",
+            used=level,
+            daily=daily,
+            limit=limit,
+            consequence="requests wait and fail, even with every replica up",
+            users=(service.main.name,),
+            source=measured[0].source if measured else "the spec [T]",
+            growth_sources=_list_growth_sources(topology, service.workloads),
+            measured=any(item.trend.fitted for item in measured),
+        )
+        days = _compute_days_left_with_steps(consumption, load)
+        used = summarise_samples(load.get_scale(0) * level, _RATE_METHOD)
+        yield RequestForecast(consumption, days, used, summarise_samples(days, _RATE_METHOD), load)
+
+
+def _list_growth_sources(topology: Topology, members: Iterable[Workload]) -> tuple[str, ...]:
+    table = load_growth_table(topology)
+    selectors = (RowSelector(member.name, member.role) for member in members)
+    rows = (row for selector in selectors for _, row in selector.select_rows(table, "requests-growth"))
+    return tuple(dict.fromkeys(row.source for row in rows))
+
+
+def _compute_days_left_with_steps(consumption: ResourceConsumption, load: ChainLoad) -> NDArray[np.float64]:
+    """Return the days until the limit is reached in each sample.
+
+    A demand step multiplies the rate from its day on. Demand never shrinks, so the earliest day of any step counts.
+    """
+    first_days = np.full(len(consumption.used), np.inf)
+    for start in {load.start_day, *(max(day, load.start_day) for day, _ in load.steps)}:
+        days = compute_days_left(replace(consumption, limit=consumption.limit / load.get_scale(start)))
+        first_days = np.minimum(first_days, np.maximum(days, start))
+    return first_days

@@ -6,7 +6,6 @@ from datetime import date as Date
 from typing import Any
 
 from meshlab.base.messages.sanitize import join_truncated
-from meshlab.capacity.forecast.autoscaling import AutoscalerMaxima
 from meshlab.capacity.forecast.overloads import Overload
 from meshlab.model.assumptions.scope import Scope
 from meshlab.model.scheduling.redundancy import first_few
@@ -20,6 +19,44 @@ _EXCEPTION_LABELS = {
     "already-pending": "Already Pending, but not because the cluster is full",
     "expendable": "Expendable (negative priority), so their capacity counts as free",
 }
+
+
+@dataclass(frozen=True)
+class AutoscalerMaxima:
+    """Today's capacity with every autoscaled workload at its ``max-replicas``.
+
+    `workloads` holds the name, the current and the maximum replicas of each. `fits` tells whether all pods can be
+    scheduled without a loss, and `n_plus_one` after any single loss. Each is None if it is unknown.
+    """
+
+    workloads: tuple[tuple[str, int, int], ...]
+    fits: bool | None
+    n_plus_one: bool | None
+
+    @property
+    def summary(self) -> str:
+        """The result as a sentence."""
+        maxima = join_truncated((f"{maximum} replicas of {name}" for name, _, maximum in self.workloads), 3)
+        condition = f"if autoscalers and CronJobs reach their maximum ({maxima})"
+        if self.fits is False:
+            return f"There is no N+1 capacity {condition}, and the pods do not fit even without a loss"
+        if self.n_plus_one is False:
+            return f"There is no N+1 capacity {condition}" + (
+                ", but the pods fit without a loss" if self.fits else ""
+            )
+        if self.n_plus_one is None:
+            return f"It is unknown whether the pods fit {condition}"
+        return f"N+1 capacity also holds today {condition}"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        keys = ("workload", "replicas", "max_replicas")
+        return {
+            "workloads": [dict(zip(keys, workload, strict=True)) for workload in self.workloads],
+            "fits": self.fits,
+            "n_plus_one": self.n_plus_one,
+            "summary": self.summary,
+        }
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,5 @@
 """The chains' part of the N+1 forecast: when each chain stops surviving the losses of its level, and why."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import date as Date
 from datetime import timedelta

@@ -12,11 +12,18 @@ from dataclasses import replace
 from datetime import date as Date
 from datetime import timedelta
 
-from meshlab.capacity.forecast.autoscaling import check_autoscaler_maxima
-from meshlab.capacity.forecast.checks import MEDIAN, ClusterDemand
+import numpy as np
+
+from meshlab.capacity.forecast.checks import MEDIAN, CapacityCheck, ClusterDemand
 from meshlab.capacity.forecast.demand import MEASURED_USE, REQUESTS, RESOURCES
 from meshlab.capacity.forecast.end_dates import EndDateSearch, EndDays, describe_shortfall
-from meshlab.capacity.forecast.headroom import ExceptedPods, Headroom, PoolHeadroom, continue_sentence
+from meshlab.capacity.forecast.headroom import (
+    AutoscalerMaxima,
+    ExceptedPods,
+    Headroom,
+    PoolHeadroom,
+    continue_sentence,
+)
 from meshlab.capacity.forecast.overloads import (
     REQUEST_LOAD,
     Overload,
@@ -85,12 +92,8 @@ class _HeadroomBuilder:
         self._disconnected = losses[0].disconnected if losses and losses[0].all_nodes_known else ()
         self._unmeasured_nodes = self._list_unmeasured_nodes()
         self._search = EndDateSearch(self._check, growth.bases, last_day, steps)
-        self._fitted_nodes = {
-            name
-            for use in growth.node_use
-            for name, series in use.measurements.items()
-            if series.trend.fitted
-        }
+        node_series = (item for use in growth.node_use for item in use.measurements.items())
+        self._fitted_nodes = {name for name, series in node_series if series.trend.fitted}
         self._growing_chains = {
             name
             for load in demand.chain_loads
@@ -130,11 +133,8 @@ class _HeadroomBuilder:
         topology = self._topology
         machines = topology.machines if topology.settings.allow_scheduling else topology.workers
         uses = [use for use in self._growth.node_use if any(m.name in use.measured for m in machines)]
-        return tuple(
-            m.name
-            for m in machines
-            if any(m.name in use.fixed and m.name not in use.measured for use in uses)
-        )
+        unmeasured = {name for use in uses for name in use.fixed if name not in use.measured}
+        return tuple(machine.name for machine in machines if machine.name in unmeasured)
 
     def _explain_unknown_limit(self) -> str:
         """Name a pool that relies on an autoscaler whose limits are unknown."""
@@ -176,7 +176,7 @@ class _HeadroomBuilder:
                 pools.append(replace(result, autoscaler=str(demand.autoscalers.get(pool.name, ""))))
         pools.sort(key=self._rank)
         headroom = self._combine(pools)
-        maxima = check_autoscaler_maxima(
+        maxima = _check_autoscaler_maxima(
             demand, self._check, proves_capacity=not self._unknown_reason, proves_shortage=is_searchable
         )
         is_warning = maxima and maxima.n_plus_one is False and headroom.status != "lost"
@@ -263,17 +263,8 @@ class _HeadroomBuilder:
     def _describe_pool(self, pool: NodePool, end: EndDays) -> PoolHeadroom:
         if names := [name for name in self._disconnected if name in pool.machines]:
             summary = f"No N+1 capacity today: {first_few(names)} cannot reach the control plane"
-            day = self._demand.day
-            return PoolHeadroom(
-                pool.name,
-                pool.machines,
-                status="lost",
-                summary=summary,
-                date=day,
-                earliest=day,
-                latest=day,
-                limited_by=NETWORK,
-            )
+            lost = PoolHeadroom(pool.name, pool.machines, "lost", summary, limited_by=NETWORK)
+            return replace(lost, date=self._demand.day, earliest=self._demand.day, latest=self._demand.day)
         if end.shortfall and (end.median == 0 or not self._has_unknown_size(pool)):
             return self._describe_end(pool, end)
         if stranded := self._list_stranded(pool):
@@ -441,3 +432,34 @@ class _HeadroomBuilder:
         if headroom.autoscaling:
             yield headroom.autoscaling
         yield from (note.removesuffix(".") for note in self._scope.not_ready_notes())
+
+
+def _check_autoscaler_maxima(
+    demand: ClusterDemand, check: CapacityCheck, *, proves_capacity: bool, proves_shortage: bool
+) -> AutoscalerMaxima | None:
+    """Schedule the maximum replicas at today's requests and measured use. Return None if nothing can scale up.
+
+    The last two arguments tell whether the spec is complete enough for either verdict.
+    """
+    workloads = demand.topology.all_workloads
+    autoscaled = tuple((w.name, w.replicas, w.max_replicas) for w in workloads if w.max_replicas > w.replicas)
+    if not autoscaled:
+        return None
+    max_pods = sum(machine.max_pods for machine in demand.topology.machines)
+    added_replicas = np.array(
+        [min(max(w.max_replicas - w.replicas, 0), max_pods) for w in workloads], np.int64
+    )
+    shortfalls = []
+    for basis in demand.get_growth(MEDIAN).bases:
+        sizes = check.get_sizes(basis, MEDIAN, days=0)._replace(added_replicas=added_replicas)
+        shortfalls += [check.pods.find_shortfall(sizes), check.find_shortfall(basis, MEDIAN, days=0)]
+
+    def has_capacity(is_short: bool) -> bool | None:
+        if is_short:
+            return False if proves_shortage else None
+        return True if proves_capacity else None
+
+    is_short_without_loss = any(shortfall and not shortfall.domain for shortfall in shortfalls)
+    return AutoscalerMaxima(
+        autoscaled, fits=has_capacity(is_short_without_loss), n_plus_one=has_capacity(any(shortfalls))
+    )

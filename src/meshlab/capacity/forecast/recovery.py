@@ -6,11 +6,10 @@ from typing import Any
 
 import numpy as np
 
+from meshlab.capacity.cost.traffic import list_group_selectors
 from meshlab.capacity.forecast.consumption import WIREGUARD_RATE_BPS
-from meshlab.capacity.forecast.requirements import ETCD_ROW_SELECTOR
 from meshlab.model import Estimate, Topology
 from meshlab.model.chains.recovery import estimate_recovery
-from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.simulate.parameters import Parameters
@@ -69,26 +68,12 @@ def recoveries(
                 replay_s = np.where(net_rate > 0, outage * block_rate / np.maximum(net_rate, 1e-12), np.inf)
             fastest_s = np.minimum(replay_s, resync_s)
             strategy = "replay" if np.mean(replay_s <= resync_s) >= 0.5 else "snapshot"
-            results.append(
-                Recovery(
-                    workload.name,
-                    after=f"an outage of {outage / HOUR_S:g} h",
-                    seconds=Estimate.from_samples(fastest_s, method=method),
-                    way=strategy,
-                    never=float(np.mean(net_rate <= 0)),
-                    source=speeds.catch_up.source,
-                )
-            )
-        results.append(
-            Recovery(
-                workload.name,
-                after="a lost disk",
-                seconds=Estimate.from_samples(disk_swap_s + resync_s, method=method),
-                way="snapshot",
-                never=0.0,
-                source=f"{effective_parameters['disk.replace'].source}; {speeds.resync.client.source}",
-            )
-        )
+            seconds = Estimate.from_samples(fastest_s, method=method)
+            after, never = f"an outage of {outage / HOUR_S:g} h", float(np.mean(net_rate <= 0))
+            results.append(Recovery(workload.name, after, seconds, strategy, never, speeds.catch_up.source))
+        seconds = Estimate.from_samples(disk_swap_s + resync_s, method=method)
+        source = f"{effective_parameters['disk.replace'].source}; {speeds.resync.client.source}"
+        results.append(Recovery(workload.name, "a lost disk", seconds, "snapshot", never=0.0, source=source))
     return (*results, *_estimate_voter_recoveries(topology, effective_parameters, samples, seed))
 
 
@@ -102,11 +87,7 @@ def _estimate_voter_recoveries(
     """
     sampler = GrowthSampler(load_growth_table(topology), samples, seed)
     for group in topology.raft_groups:
-        selectors = (
-            [ETCD_ROW_SELECTOR]
-            if group.engine == "etcd"
-            else [build_row_selector(w, topology) for w in topology.workloads if w.group == group.name]
-        )
+        selectors = list_group_selectors(topology, group)
         size_selectors = [selector for selector in selectors if sampler.has_rows(selector, "size")]
         if len(group.voters) < 2 or not size_selectors:
             continue
@@ -117,11 +98,8 @@ def _estimate_voter_recoveries(
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])
         boot_s = np.asarray(parameters.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
         # Sizes are in bytes and rates in bits per second. A rate of 0 is unknown.
-        transfer_s = (
-            8
-            * (group.database_size or sampler(size_selectors[0], "size"))
-            / min(rate for rate in rates if rate)
-        )
+        size = group.database_size or sampler(size_selectors[0], "size")
+        transfer_s = 8 * size / min(filter(None, rates))
         yield Recovery(
             group.name,
             after="a lost disk of one voter",

@@ -1,13 +1,18 @@
 """Resource requirements of workloads: the larger of the request in the spec and the minimum that the software needs."""
 
 import math
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass, replace
 from datetime import date
+from typing import Any
 
+from meshlab.base.units import humanize_size
+from meshlab.capacity.usage.limits import fills_disk, list_measurements
+from meshlab.capacity.usage.sampling import evaluate_trend
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.chains.client_needs import ClientNeed, list_client_needs
 from meshlab.model.chains.replicas import get_pod_limit
-from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_client_volumes
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_client_volumes, list_data_volumes
 from meshlab.model.reference_date import today
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
@@ -187,23 +192,16 @@ class RequirementCalculator:
     def for_system(self, machine: Machine, resource: str) -> ResourceRequirement:
         """Return Talos' share of ``cores``, ``memory`` or ``disk``: its reservations and system pods.
 
-        The vendor's minimum for CPU and memory applies to the machine as a whole; see `get_talos_minimum`.
+        The vendor's minimum for CPU and memory applies to the machine as a whole; see `for_talos`.
         """
-        talos = self._get_talos_requirement(machine, resource)
+        talos = self.for_talos(machine, resource)
         if resource not in ("cores", "memory"):
             return talos
         overhead = get_reserved_amount(machine, resource) + self._system_pods[machine.name][resource]
         return replace(talos, least=overhead, advised=0.0)
 
-    def get_talos_recommendation(self, machine: Machine, resource: str) -> float:
-        """Return the size that Talos recommends for a machine of this role."""
-        return self._get_talos_requirement(machine, resource).advised
-
-    def get_talos_minimum(self, machine: Machine, resource: str) -> float:
-        """Return the minimum size that Talos requires for a machine of this role."""
-        return self._get_talos_requirement(machine, resource).least
-
-    def _get_talos_requirement(self, machine: Machine, resource: str) -> ResourceRequirement:
+    def for_talos(self, machine: Machine, resource: str) -> ResourceRequirement:
+        """Return the sizes that Talos requires and recommends for a machine of this role."""
         least, advised, sources = self._get_table_needs(RowSelector(f"talos/{machine.role}"), resource)
         return ResourceRequirement("Talos", asked=0.0, least=least, advised=advised, sources=sources)
 
@@ -213,3 +211,87 @@ class RequirementCalculator:
                 self._requirements_table, resource
             )
         return self._table_needs[selector, resource]
+
+
+@dataclass(frozen=True)
+class WorkloadSize:
+    """One workload's requirements. `runs` describes its client, version and mode."""
+
+    workload: str
+    runs: str
+    cores: ResourceRequirement
+    memory: ResourceRequirement
+    storage: ResourceRequirement
+
+    @property
+    def sources(self) -> tuple[str, ...]:
+        """The dated sources of the requirements."""
+        return tuple(dict.fromkeys([*self.cores.sources, *self.memory.sources, *self.storage.sources]))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON-compatible data, in cores and bytes."""
+        return {
+            "workload": self.workload,
+            "runs": self.runs,
+            **{
+                name: {
+                    k: v for k, v in asdict(getattr(self, name)).items() if k in ("asked", "least", "advised")
+                }
+                for name in ("cores", "memory", "storage")
+            },
+            "sources": list(self.sources),
+        }
+
+
+def list_workload_sizes(topology: Topology, day: date | None = None) -> tuple[WorkloadSize, ...]:
+    """Return the requirements of every workload on `day` (default: today)."""
+    sizes = []
+    calculator = RequirementCalculator(topology, day)
+    for workload in topology.workloads:
+        software = " + ".join(
+            program.describe() for program in build_row_selector(workload, topology).programs
+        )
+        cores, memory = (calculator.for_workload(workload, resource) for resource in ("cores", "memory"))
+        storage = calculator.for_storage(workload)
+        sizes.append(WorkloadSize(workload.name, software or workload.role, cores, memory, storage))
+    return tuple(sizes)
+
+
+def resize_claim(workload: Workload, name: str, size: float) -> Workload:
+    """Return the workload with a new size for one of its volumes."""
+    if any(volume.name == name for volume in workload.extra_volumes):
+        volumes = (
+            replace(volume, size=size) if volume.name == name else volume for volume in workload.extra_volumes
+        )
+        return replace(workload, extra_volumes=tuple(volumes))
+    if name == "data":
+        return replace(workload, storage=size)
+    return (
+        replace(workload, audit_storage=size) if name == "audit" else replace(workload, snapshot_storage=size)
+    )
+
+
+def describe_small_requests(topology: Topology, day: date) -> Iterator[str]:
+    """Describe each blockchain node that requests less storage than its data needs, and whether that matters."""
+    calculator = RequirementCalculator(topology, day)
+    measured_bytes = {
+        (measurement.subject, measurement.part): evaluate_trend(measurement.trend, day)[0]
+        for measurement in list_measurements(topology)
+        if measurement.resource == "storage"
+    }
+    for chain in (workload for workload in topology.workloads if workload.is_blockchain):
+        for volume in list_data_volumes(chain):
+            storage = calculator.for_storage(chain, volume)
+            needed = measured_bytes.get((chain.name, volume), storage.least)
+            if not 0 < storage.asked < needed:
+                continue
+            key = "`storage`" if volume == DATA_VOLUME else f"the volume {volume}"
+            effect = (
+                "The volume fills the data disk, so the disk's size is its limit"
+                if fills_disk(topology, chain, volume)
+                else "The volume is limited to the request, so raise that"
+            )
+            yield (
+                f"{chain.name} requests {humanize_size(storage.asked)} for {key} "
+                f"but already needs {humanize_size(needed, storage.asked)}. {effect}."
+            )

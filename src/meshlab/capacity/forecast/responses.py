@@ -1,7 +1,5 @@
 """Sample the traffic that the responses of the chains put on ports and uplinks, as the request model routes them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

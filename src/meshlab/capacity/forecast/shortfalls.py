@@ -99,23 +99,18 @@ class FailureDomains:
         return np.concatenate(self.nodes), np.cumsum([0, *map(len, self.nodes)])[:-1]
 
 
+@dataclass(eq=False)
 class PodCheck:
     """Schedules the pods of one topology at any size, and finds the Pending pods that are not exceptions."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        cluster: CompiledCluster,
-        losses: FailureDomains,
-        rules: ExceptionRules,
-        count_needed_pods: Callable[[Workload], int],
-    ) -> None:
-        self._topology = topology
-        self._cluster = cluster
-        self._losses = losses
-        self._rules = rules
-        self._count_needed_pods = count_needed_pods
-        self._trials = Trials(topology, cluster, losses.machines)
+    topology: Topology
+    cluster: CompiledCluster
+    losses: FailureDomains
+    rules: ExceptionRules
+    count_needed_pods: Callable[[Workload], int]
+
+    def __post_init__(self) -> None:
+        self._trials = Trials(self.topology, self.cluster, self.losses.machines)
         self._last_failed_loss: dict[str, int] = {}
         self._main_pools: dict[int, str] = {}
 
@@ -123,7 +118,7 @@ class PodCheck:
         self, sizes: WorkloadSizes, pool: str = "", losses: Sequence[int] | None = None
     ) -> Iterator[Shortfall]:
         """Yield the shortfalls of one pool or of all: without a loss, then after each of `losses` (default: all)."""
-        losses = self._losses.list_losses(pool) if losses is None else losses
+        losses = self.losses.list_losses(pool) if losses is None else losses
         for outcome in self._trials.iter_outcomes(sizes, losses):
             for name, pods in self._group_by_pool(outcome, sizes).items():
                 if pool in ("", name):
@@ -133,7 +128,7 @@ class PodCheck:
 
     def find_shortfall(self, sizes: WorkloadSizes, pool: str = "") -> Shortfall | None:
         """Return any shortfall. The loss that failed last is tried first, and then the largest domains."""
-        losses = self._losses.list_losses(pool)[::-1]
+        losses = self.losses.list_losses(pool)[::-1]
         if pool in self._last_failed_loss:
             losses.insert(0, losses.pop(losses.index(self._last_failed_loss[pool])))
         return next(self.iter_shortfalls(sizes, pool, losses), None)
@@ -142,31 +137,29 @@ class PodCheck:
         """Return how many pods stay Pending without a loss. Expendable ones count only for the given workload."""
         pods = (pod for outcome in self._trials.iter_outcomes(sizes, ()) for pod in outcome.unscheduled)
         return sum(
-            pod.workload == workload_index or not self._cluster.workloads[pod.workload].is_expendable
+            pod.workload == workload_index or not self.cluster.workloads[pod.workload].is_expendable
             for pod in pods
         )
 
     def _group_by_pool(self, outcome: LossOutcome, sizes: WorkloadSizes) -> dict[str, list[UnscheduledPod]]:
         """Return the pods that lack capacity, by the pool of their last node."""
-        lost_nodes = [] if outcome.loss == BEFORE_ANY_LOSS else self._losses.nodes[outcome.loss]
-        failed_machines = {*self._topology.not_ready, *(self._cluster.names[n] for n in lost_nodes)}
-        lost_pools = dict.fromkeys(self._losses.node_pools[n] for n in lost_nodes)
+        lost_nodes = [] if outcome.loss == BEFORE_ANY_LOSS else self.losses.nodes[outcome.loss]
+        failed_machines = {*self.topology.not_ready, *(self.cluster.names[n] for n in lost_nodes)}
+        lost_pools = dict.fromkeys(self.losses.node_pools[n] for n in lost_nodes)
         is_down = {}  # By workload, without the exceptions
         for w, running in outcome.running.items():
-            workload = self._cluster.workloads[w]
-            if not self._rules.get_kind(workload.name, failed_machines):
+            workload = self.cluster.workloads[w]
+            if not self.rules.get_kind(workload.name, failed_machines):
                 # New replicas that each need a node of their own are demand, not surplus.
-                needs_more_nodes = sizes.added_replicas[w] and self._cluster.templates[w].is_one_per_node
-                has_too_few_pods = running < self._count_needed_pods(workload)
+                needs_more_nodes = sizes.added_replicas[w] and self.cluster.templates[w].is_one_per_node
+                has_too_few_pods = running < self.count_needed_pods(workload)
                 is_down[w] = has_too_few_pods or (needs_more_nodes and not lost_nodes)
         pods_by_pool: dict[str, list[UnscheduledPod]] = {}
         for pod in outcome.unscheduled:
             if pod.workload not in is_down or not (pod.insufficient or is_down[pod.workload]):
                 continue
             pool = (
-                self._get_main_pool(pod.workload)
-                if pod.home == UNBOUND
-                else self._losses.node_pools[pod.home]
+                self._get_main_pool(pod.workload) if pod.home == UNBOUND else self.losses.node_pools[pod.home]
             )
             if lost_pools and pool not in lost_pools:  # preempted by a pod of the lost nodes
                 pool = next(iter(lost_pools))
@@ -176,10 +169,10 @@ class PodCheck:
     def _get_main_pool(self, workload_index: int) -> str:
         """Return the pool with the most nodes that a workload may use."""
         if workload_index not in self._main_pools:
-            template = self._cluster.templates[workload_index]
-            usable_nodes = find_usable_nodes(self._cluster, template)
-            pools = [self._losses.node_pools[n] for n in np.flatnonzero(usable_nodes)]
-            [(main_pool, _)] = Counter(pools or self._losses.node_pools).most_common(1)
+            template = self.cluster.templates[workload_index]
+            usable_nodes = find_usable_nodes(self.cluster, template)
+            pools = [self.losses.node_pools[n] for n in np.flatnonzero(usable_nodes)]
+            [(main_pool, _)] = Counter(pools or self.losses.node_pools).most_common(1)
             self._main_pools[workload_index] = main_pool
         return self._main_pools[workload_index]
 
@@ -189,19 +182,19 @@ class PodCheck:
         indices = [pod.workload for pod in pods]
         lacking = {resource for pod in pods for resource in pod.insufficient}
         homes = {
-            self._cluster.workloads[pod.workload].name: self._cluster.names[pod.home]
+            self.cluster.workloads[pod.workload].name: self.cluster.names[pod.home]
             for pod in pods
             if pod.home != UNBOUND
         }
         return Shortfall(
             pool,
-            *self._losses.get_key(loss),
-            resources=tuple(resource for resource in self._cluster.resources if resource in lacking),
+            *self.losses.get_key(loss),
+            resources=tuple(resource for resource in self.cluster.resources if resource in lacking),
             missing={
                 "cores": float(sizes.cores[indices].sum()),
                 "memory": float(sizes.memory[indices].sum()),
             },
-            pods=Counter(self._cluster.workloads[index].name for index in indices),
+            pods=Counter(self.cluster.workloads[index].name for index in indices),
             homes=homes,
         )
 
@@ -301,14 +294,7 @@ class UseCheck:
             missing = load.after(days) - self._limits[name]
             if missing > 0 and pool in ("", node_pool):
                 resource = self._use.resource
-                yield Shortfall(
-                    node_pool,
-                    domain="",
-                    name="",
-                    resources=(resource,),
-                    missing={resource: missing},
-                    exhausted_machine=name,
-                )
+                yield Shortfall(node_pool, "", "", (resource,), {resource: missing}, exhausted_machine=name)
 
 
 def _find_destination_nodes(topology: Topology, cluster: CompiledCluster, destination: Destination) -> Array:

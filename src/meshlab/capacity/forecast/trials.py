@@ -46,11 +46,9 @@ class WorkloadSizes(NamedTuple):
                     replicas=workload.replicas + added,
                     unscheduled=workload.unscheduled + added,
                 )
-        return (
-            replace(topology, components=tuple(resized.get(c.name, c) for c in topology))
-            if resized
-            else topology
-        )
+        if not resized:
+            return topology
+        return replace(topology, components=tuple(resized.get(c.name, c) for c in topology))
 
 
 class LossOutcome(NamedTuple):

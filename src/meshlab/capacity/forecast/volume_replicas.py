@@ -20,8 +20,8 @@ class ReplicaSpace:
     ----------
     users
         The workloads that claim the volumes.
-    claimed, needed
-        The size of the volumes, and of all their replicas.
+    needed
+        The size of all replicas of the volumes.
     available
         The disk space that local volumes leave.
     unplaced
@@ -35,7 +35,6 @@ class ReplicaSpace:
     profile: PlatformProfile
     nodes: int
     users: tuple[str, ...]
-    claimed: float
     needed: float
     available: float
     unplaced: int
@@ -71,7 +70,6 @@ def compute_replica_space(topology: Topology, local_bytes: Mapping[str, float]) 
             storage.profile,
             len(storage.nodes),
             users=tuple(dict.fromkeys(one.workload for one in volumes)),
-            claimed=sum(size for size, _ in sizes_and_replicas),
             needed=sum(size * replicas for size, replicas in sizes_and_replicas),
             available=sum(free_bytes),
             unplaced=_count_unplaced(sizes_and_replicas, free_bytes, storage.profile.raw_devices),

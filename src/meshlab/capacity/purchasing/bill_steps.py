@@ -1,7 +1,7 @@
 """The steps from today's monthly bill to that after all orders, in whole USD, so that the printed amounts add up."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 from typing import Literal
 
@@ -34,28 +34,17 @@ def list_bill_steps(schedule: Schedule, max_orders: int) -> tuple[BillStep, ...]
     if remainder := after - today - sum(step.usd_per_month or 0 for step in steps):
         steps.append(BillStep("remainder", _describe_remainder(schedule), remainder))
     return (
-        _build_bill_entry("today", "bill today", today, is_lower_bound=not schedule.is_priced_today),
+        _hide_unpriced(BillStep("today", "bill today", today, not schedule.is_priced_today)),
         *steps,
-        _build_bill_entry(
-            "after",
-            "bill afterwards",
-            after,
-            is_lower_bound=schedule.has_unpriced_items,
-            orders=schedule.orders,
+        _hide_unpriced(
+            BillStep("after", "bill afterwards", after, schedule.has_unpriced_items, schedule.orders)
         ),
     )
 
 
-def _build_bill_entry(
-    kind: Literal["today", "after"],
-    label: str,
-    usd: int,
-    *,
-    is_lower_bound: bool,
-    orders: tuple[Order, ...] = (),
-) -> BillStep:
-    is_unknown = is_lower_bound and not usd
-    return BillStep(kind, label, None if is_unknown else usd, is_lower_bound, orders)
+def _hide_unpriced(bill: BillStep) -> BillStep:
+    """A lower bound of 0 is an unknown bill."""
+    return replace(bill, usd_per_month=None) if bill.is_lower_bound and not bill.usd_per_month else bill
 
 
 def _group_orders(orders: Sequence[Order], max_orders: int) -> list[tuple[Order, ...]]:

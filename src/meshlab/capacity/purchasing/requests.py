@@ -16,14 +16,16 @@ from typing import Any
 from meshlab.capacity.explore.workers import with_workloads
 from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.forecast.requirements import RequirementCalculator
-from meshlab.capacity.purchasing.admission import Quotas, find_lowest_request, iter_violations
 from meshlab.capacity.purchasing.patches import (
     KUBERNETES_NAMES,
     MIB,
+    Quotas,
     apply_pod_patch,
     build_pod_patch,
     explain_missing_patch,
+    find_lowest_request,
     get_controller,
+    iter_violations,
     sum_requests,
 )
 from meshlab.model import Topology, Workload
@@ -99,13 +101,8 @@ def iter_recommendations(topology: Topology, day: date) -> Iterator[RequestAdvic
     for item in advice:
         if item.current.name in unschedulable:
             reason = "higher requests would leave pods Pending; add capacity first"
-            item = RequestAdvice(
-                current=item.current,
-                recommended=item.current,
-                measurements=item.measurements,
-                reasons=(*item.reasons, reason),
-                withheld=(*item.withheld, reason),
-            )
+            reasons, withheld = (*item.reasons, reason), (*item.withheld, reason)
+            item = RequestAdvice(item.current, item.current, item.measurements, reasons, withheld)
         yield item
 
 

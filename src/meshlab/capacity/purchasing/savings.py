@@ -10,7 +10,7 @@ from meshlab.capacity.explore.sizing import PRICE_SAMPLES, get_shared_demand
 from meshlab.capacity.explore.worker_change import WorkerChange, price_changes
 from meshlab.capacity.explore.workers import with_workloads
 from meshlab.capacity.forecast.checks import MEDIAN, ClusterDemand
-from meshlab.capacity.forecast.dated_demand import scales_by_replicas
+from meshlab.capacity.forecast.demand import scales_by_replicas
 from meshlab.capacity.forecast.projection import count_horizon_days, find_headroom
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.purchasing.requests import RequestAdvice, iter_recommendations

@@ -17,8 +17,7 @@ from numpy.typing import NDArray
 
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.cost.bill import compute_monthly_total, iter_bill_lines
-from meshlab.capacity.cost.hardware import is_bare_metal
-from meshlab.capacity.cost.lead_times import count_lead_days, count_sync_days
+from meshlab.capacity.cost.hardware import count_lead_days, count_sync_days, is_bare_metal
 from meshlab.capacity.cost.offers import is_rented
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_changes import MIN_DAYS_BETWEEN_ORDERS, UPGRADE_KINDS

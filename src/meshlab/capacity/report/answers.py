@@ -10,11 +10,11 @@ from meshlab.capacity.advise import Advice, advise
 from meshlab.capacity.chains import ChainSummary, summarize_chains
 from meshlab.capacity.cost import CostItem, monthly_cost
 from meshlab.capacity.explore.sizing import Sizing, size_workers
-from meshlab.capacity.forecast import Fit, Recovery, fits, recoveries
+from meshlab.capacity.forecast import Fit, Recovery, Resource, fits, recoveries
+from meshlab.capacity.forecast.forecast import SampledForecast, iter_all_forecasts
 from meshlab.capacity.progress import Progress, StepCounter, with_ticks
 from meshlab.capacity.purchasing.savings import Savings, find_savings
 from meshlab.capacity.purchasing.schedule import Schedule, build_schedule
-from meshlab.capacity.report.dates import Runout, runouts
 from meshlab.capacity.report.failure_causes import Impact, list_impacts
 from meshlab.capacity.report.promises import GroupPromise, list_promises
 from meshlab.model import Topology
@@ -33,6 +33,8 @@ MAX_DRAWN_MACHINES = 100
 """The figures of a larger cluster could show only a few of its machines and workloads, so its plan has none."""
 _ANALYSIS_COUNT = 10
 """The number of progress steps, besides one per request type."""
+NOTABLE_RISK = 0.05
+"""A resource is at risk if it runs out within the horizon with a higher probability than this."""
 
 
 @dataclass(frozen=True)
@@ -183,3 +185,32 @@ def compute_answers(
     )
     steps.end()
     return results
+
+
+@dataclass(frozen=True)
+class Runout:
+    """A resource, and the 10th, 50th and 90th percentile of the days until it runs out. Infinity means never."""
+
+    resource: Resource
+    p10: float
+    p50: float
+    p90: float
+
+    @classmethod
+    def from_forecast(cls, forecast: SampledForecast, horizon: float) -> Runout:
+        return cls(forecast.summarise(horizon), *forecast.quantiles(0.1, 0.5, 0.9))
+
+
+def runouts(
+    topology: Topology,
+    *,
+    horizon: float,
+    growth: float = 1.0,
+    samples: int = DEFAULT_SAMPLE_COUNT,
+    seed: int = 0,
+    day: date | None = None,
+) -> tuple[Runout, ...]:
+    """Return when each limited resource runs out, soonest first."""
+    forecasts = iter_all_forecasts(topology, growth, samples, seed, day)
+    results = (Runout.from_forecast(forecast, horizon) for forecast in forecasts)
+    return tuple(sorted(results, key=lambda item: (item.p50, item.resource.subject, item.resource.resource)))

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.base.reporting.blocks import Figure, Line, Number, Section, Sentence, Table
 from meshlab.base.version import __version__
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
@@ -15,7 +16,6 @@ from meshlab.capacity.report.chapters import (
     findings,
     latency,
     move,
-    recovery,
     redundancy,
     search,
     summary,
@@ -24,7 +24,7 @@ from meshlab.capacity.report.chapters.methods import METHODS
 from meshlab.capacity.report.chapters.risks import rank_risks
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import TextTable, build_row
-from meshlab.capacity.report.document import Figure, Line, Number, Report, Section, Sentence, Table, numbered
+from meshlab.capacity.report.document import Report, numbered
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def capacity_plan(
         availability.build_section(results, sources),
         availability.build_quorum_section(results, sources),
         latency.build_section(results, sources),
-        recovery.build_section(results, sources),
+        availability.build_recovery_section(results, sources),
         _build_design_section(results, sources),
         findings.build_review_section(results, sources),
         findings.build_limitations_section(results, sources),
@@ -123,18 +123,17 @@ def capacity_plan(
 
 def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
     horizon = formatting.span(results.horizon)
-    sampling = sources.cite_setting("samples and seed", f"{results.samples:,} samples, seed {results.seed}")
+    setting = sources.cite_setting("samples and seed", f"{results.samples:,} samples, seed {results.seed}")
     changes: Line = ()
     if note:
         changes = numbered(
-            f", changed: {note}", sources.basis("asked", sources.cite_setting("changes", note))
+            f", changed: {note}", sources.get_input_basis(sources.cite_setting("changes", note))
         )
     for step in results.topology.demand:
         scope = f" for {formatting.join_names(list(step.workloads))}" if step.workloads else ""
         text = f"demand{scope} x {step.scale:g} from {step.at}"
-        changes += numbered(
-            f", {text}", sources.basis("asked", sources.cite_spec(f"demand, {step.at}", text))
-        )
+        basis = sources.get_input_basis(sources.cite_spec(f"demand, {step.at}", text))
+        changes += numbered(f", {text}", basis)
     omission = (
         " Figures are left out for a cluster of this size; in Python, each result's `plot()` draws its own."
     )
@@ -143,10 +142,7 @@ def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
         *changes,
         ", horizon ",
         Number(horizon, sources.basis("asked", sources.cite_setting("horizon", horizon))),
-        *numbered(
-            f", {results.samples:,} samples (seed {results.seed}).",
-            sources.basis("asked", sampling),
-        ),
+        *numbered(f", {results.samples:,} samples (seed {results.seed}).", sources.get_input_basis(setting)),
         "" if results.has_figures else omission,
     )
 

@@ -1,7 +1,5 @@
 """The causes of a year's failed requests, across all chains, with the share of the requests that each fails."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping

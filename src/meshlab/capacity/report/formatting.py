@@ -52,11 +52,14 @@ def minutes(value: float) -> str:
     return f"{value:.2g}" if value >= 0.01 else "under 0.01"
 
 
+def _with_interval(mid: str, low: str, high: str) -> str:
+    """Append an interval to a formatted value, unless its ends look the same."""
+    return mid if low == high else f"{mid} ({low} to {high})"
+
+
 def minutes_between(low: float, mid: float, high: float) -> str:
-    """Format minutes with their interval, unless its ends look the same."""
-    if minutes(low) == minutes(high):
-        return f"{minutes(mid)} min"
-    return f"{minutes(mid)} min ({minutes(low)} to {minutes(high)})"
+    """Format minutes with their interval."""
+    return _with_interval(f"{minutes(mid)} min", minutes(low), minutes(high))
 
 
 def a_year(count: float) -> str:
@@ -76,9 +79,7 @@ def years(days: float) -> str:
 
 def years_between(low: float, mid: float, high: float) -> str:
     """Format the time left with its interval, unless its ends look the same. The arguments are days."""
-    if years(low) == years(high):
-        return years(mid)
-    return f"{years(mid)} ({years(low)} to {years(high)})"
+    return _with_interval(years(mid), years(low), years(high))
 
 
 def span(seconds: float) -> str:
@@ -96,9 +97,7 @@ def quantity(low: float, mid: float, high: float, unit: str) -> str:
         largest = max(abs(low), abs(mid), abs(high))
         factor, unit = next((factor, name) for limit, factor, name in _TIME_UNITS if largest < limit)
     low_text, mid_text, high_text = (_format_number(value * factor) for value in (low, mid, high))
-    if low_text == high_text:
-        return f"{mid_text} {unit}"
-    return f"{mid_text} {unit} ({low_text} to {high_text})"
+    return _with_interval(f"{mid_text} {unit}", low_text, high_text)
 
 
 def _format_number(value: float) -> str:
@@ -130,9 +129,7 @@ def least(total: CostItem) -> str:
 
 def money_between(monthly: Estimate) -> str:
     """Format an amount with its interval, unless its ends look the same."""
-    if money(monthly.low) == money(monthly.high):
-        return money(monthly.mid)
-    return f"{money(monthly.mid)} ({money(monthly.low)} to {money(monthly.high)})"
+    return _with_interval(money(monthly.mid), money(monthly.low), money(monthly.high))
 
 
 def used(unit: str, value: float, limit: float = 0.0) -> str:

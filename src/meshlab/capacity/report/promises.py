@@ -1,7 +1,5 @@
 """The monthly uptime and the latency that each group of users can be promised."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache

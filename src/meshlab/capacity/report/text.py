@@ -1,7 +1,8 @@
 """The summary of a plan as plain text, for a terminal."""
 
+from meshlab.base.reporting.blocks import Table, to_plain_text
 from meshlab.capacity.report.chapters.decision import list_order_lines
-from meshlab.capacity.report.document import Summary, Table, to_plain_text
+from meshlab.capacity.report.document import Summary
 
 
 def format_summary(summary: Summary, *, brief: bool = False) -> list[str]:

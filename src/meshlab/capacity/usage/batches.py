@@ -114,25 +114,21 @@ def follow_rename(inputs: Inputs, old: str, new: str) -> Inputs:
 def _rename_subjects(inputs: Inputs, names: Mapping[str, str]) -> Inputs:
     if not names:
         return inputs
+
+    def rename(name: str) -> str:
+        return names.get(name, name)
+
     measurements = tuple(
-        replace(
-            measurement,
-            subject=names.get(measurement.subject, measurement.subject),
-            spec_machines=frozenset(names.get(name, name) for name in measurement.spec_machines),
-        )
-        for measurement in inputs.measurements
+        replace(m, subject=rename(m.subject), spec_machines=frozenset(map(rename, m.spec_machines)))
+        for m in inputs.measurements
     )
     tables = tuple(
         (kind, _rename_rows(table, names) if table.file == RATES_TABLE else table)
         for kind, table in inputs.tables
     )
-    rates = tuple(replace(rate, subject=names.get(rate.subject, rate.subject)) for rate in inputs.rates)
+    rates = tuple(replace(rate, subject=rename(rate.subject)) for rate in inputs.rates)
     outcomes = tuple(
-        replace(
-            outcome,
-            subject=names.get(outcome.subject, outcome.subject),
-            machines=tuple(names.get(name, name) for name in outcome.machines),
-        )
+        replace(outcome, subject=rename(outcome.subject), machines=tuple(map(rename, outcome.machines)))
         for outcome in inputs.outcomes
     )
     return replace(inputs, measurements=measurements, tables=tables, rates=rates, outcomes=outcomes)

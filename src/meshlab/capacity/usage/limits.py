@@ -121,6 +121,4 @@ def format_resource_name(topology: Topology, measurement: Measurement) -> str:
 
 def find_component(topology: Topology, name: str) -> Component | None:
     """Return a component, or None for a measured volume that the spec does not have."""
-    if name not in topology:
-        return None
-    return topology[name]
+    return topology[name] if name in topology else None

@@ -292,10 +292,8 @@ class _RateReader:
         if trend.fitted:
             slopes = (max(trend.slope + side * trend.slope_margin, 0.0) for side in (-1, 0, 1))
             low, mid, high = (slope / trend.level / UNIT_SCALE["/y"] for slope in slopes)
-            yield _build_row(workload, "requests-growth", mid, "/y") | {
-                "low": f"{low:f}",
-                "high": f"{high:f}",
-            }
+            interval = {"low": f"{low:f}", "high": f"{high:f}"}
+            yield _build_row(workload, "requests-growth", mid, "/y") | interval
 
     def _list_pod_rates(self, workload: Workload, quantity: str) -> list[float]:
         """Return the mean bytes per second of a workload's pods: from its own series, or from their machines'."""

@@ -251,16 +251,12 @@ def _from_table(table: CsvTable) -> tuple[list[Series], list[str]]:
             if one := reader.read_series(column, rows):
                 series.append(one)
     table.reject(sorted(reader.problems))
-    if table.skipped is not None:
-        table.skipped.extend(
-            Problem(table.file, table.header_line, 0, f"column {reader.headers[column][:60]!r}: {reason}")
-            for column, reason in reader.columns.unused.items()
-            if column not in reader.columns.numeric  # An empty column loses nothing.
-        )
-    notes = [
-        f"{table.file}:{table.header_line}{UNUSED}column {reader.headers[column][:60]!r}: {reason}"
-        for column, reason in reader.columns.unused.items()
-    ]
+    notes = []
+    for column, reason in reader.columns.unused.items():
+        message = reader.describe(column, reason)
+        notes.append(f"{table.file}:{table.header_line}{UNUSED}{message}")
+        if table.skipped is not None and column not in reader.columns.numeric:  # An empty one loses nothing.
+            table.skipped.append(Problem(table.file, table.header_line, 0, message))
     return series, notes
 
 
@@ -297,13 +293,9 @@ class _TableReader:
         name, labels = self._read_name_and_labels(column, rows[0])
         samples, unit = self._read_samples(name, column, [row for row in rows if _is_filled(row[column])])
         if self._table.skipped is not None:
-            self.problems += [
-                self._table.problem(
-                    row, f"column {self.headers[column][:60]!r}: {row[column]!r} is not a number"
-                )
-                for row in rows
-                if not _is_filled(row[column]) and row[column].lower() not in cells.NO_SAMPLE
-            ]
+            for row in rows:
+                if not _is_filled(row[column]) and row[column].lower() not in cells.NO_SAMPLE:
+                    self._report(row, column, f"{row[column]!r} is not a number")
         if not samples:
             return None
         samples.sort(key=lambda sample: sample.time)
@@ -319,6 +311,12 @@ class _TableReader:
             sample_lines=[sample.line for sample in samples],
             local_zone=self._local_zone,
         )
+
+    def _report(self, row: TableRow, column: str, reason: str) -> None:
+        self.problems.append(self._table.problem(row, self.describe(column, reason)))
+
+    def describe(self, column: str, reason: str) -> str:
+        return f"column {self.headers[column][:60]!r}: {reason}"
 
     def _read_name_and_labels(self, column: str, row: TableRow) -> tuple[str, dict[str, str]]:
         """Read the header and the row's label cells. Any of them may hold labels, as in ``cpu{pod="web-0"}``."""
@@ -356,8 +354,7 @@ class _TableReader:
                     raise ValueError(f"the unit of {cell!r} does not match the earlier rows")
                 samples.append(_Sample(self._timestamps[row.line], value, row.line))
             except ValueError as error:
-                message = f"column {self.headers[column][:60]!r}: {error}"
-                self.problems.append(self._table.problem(row, message))
+                self._report(row, column, str(error))
         if unit in (REQUEST_RATE, _BYTE_RATE):
             return samples, unit
         if request_unit:

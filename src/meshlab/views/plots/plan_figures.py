@@ -12,9 +12,8 @@ from matplotlib.text import Text
 from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.capacity.cost import CostItem
 from meshlab.capacity.explore.pool_totals import compute_pool_totals
-from meshlab.capacity.report.answers import Answers
+from meshlab.capacity.report.answers import Answers, Runout
 from meshlab.capacity.report.chapters.availability import describe_main_cause
-from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import (
     DAYS,
     MOST_YEARS,

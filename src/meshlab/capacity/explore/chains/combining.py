@@ -14,7 +14,7 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout
 from meshlab.capacity.explore.chain_placement import add_server
 from meshlab.capacity.explore.chains.local_search import ChainTrials, Trial, estimate_bill, without_chains
-from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.scoring.frontier import Point, Tolerance, select_front
 from meshlab.capacity.explore.scoring.scores import Scorer, rate_groups
 from meshlab.model import Machine, Topology
 
@@ -59,6 +59,9 @@ class Combination:
     def get_usd(self, site_costs: Mapping[str, float]) -> float:
         return self.own_usd + sum(cost for site, cost in site_costs.items() if site in self.sites)
 
+    def to_point(self, site_costs: Mapping[str, float]) -> Point:
+        return Point(self.get_usd(site_costs), self.values, moving_usd=self.moving_usd)
+
     @property
     def values(self) -> tuple[float, ...]:
         """The objectives other than the price. Lower is better."""
@@ -90,11 +93,7 @@ def combine(
 ) -> list[Combination]:
     """Return the front of the designs, cheapest first. If some meet the required objectives, it has only those."""
     fronts = [list(result.front) for result in results]
-    keeping = []
-    for front in fronts:
-        keeping.append(
-            [trial for trial in front if scorer.keeps_promise(trial.layout.chain, trial.score.year)]
-        )
+    keeping = [[t for t in front if scorer.keeps_promise(t.layout.chain, t.score.year)] for front in fronts]
     if all(keeping):
         fronts = keeping
     # No design is faster than its slowest chain can be, so lower values make no difference.
@@ -112,9 +111,7 @@ def combine(
         points = [Point(item.own_usd, item.values, item.sites, item.moving_usd) for item in sums]
         combinations = [sums[index] for index in select_front(points, tolerance, site_costs)]
     combinations.sort(key=lambda combination: combination.change_count)
-    points = [
-        Point(item.get_usd(site_costs), item.values, moving_usd=item.moving_usd) for item in combinations
-    ]
+    points = [item.to_point(site_costs) for item in combinations]
     unbeaten = [combinations[index] for index in select_front(points, tolerance)]
     return sorted(unbeaten, key=lambda combination: combination.get_usd(site_costs))
 

@@ -21,8 +21,8 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_fix import ChainPlanner
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout, complete
 from meshlab.capacity.explore.chain_placement import without_vacated_workers
-from meshlab.capacity.explore.moving.surcharge import estimate_moving_usd
-from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.moving.move import estimate_moving_usd
+from meshlab.capacity.explore.scoring.frontier import Point, Tolerance, select_front
 from meshlab.capacity.explore.scoring.scores import NO_WORSE, ChainScore, Scorer, Shortfall
 from meshlab.capacity.explore.worker_change import NewReplica
 from meshlab.capacity.forecast.checks import ClusterDemand
@@ -113,32 +113,28 @@ def list_known_shortages(topology: Topology, day: date) -> set[tuple[str, str]]:
     return shortages | {("", resource) for _, resource in shortages}
 
 
+@dataclass(eq=False)
 class LocalSearch:
     """The search for one chain of `topology`. `site_costs` are the fixed USD per month of each site that has any."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        options: ChainOptions,
-        scorer: Scorer,
-        site_costs: Mapping[str, float],
-        usd_tolerance: float,
-    ) -> None:
-        self._topology = topology
-        self._options = options
-        self._chain = options.today.chain
-        self._scorer = scorer
-        self._site_costs = site_costs
-        self._tolerance = Tolerance(usd_tolerance, _TOLERANCE)
-        self._sampler = PriceSampler(ESTIMATE_SAMPLES, 0, topology=topology)
-        self._others = [chain for chain in scorer.weights if chain != self._chain]
-        self._today = self._build(options.today)
-        self._known_shortages = list_known_shortages(topology, scorer.day)
+    topology: Topology
+    options: ChainOptions
+    scorer: Scorer
+    site_costs: Mapping[str, float]
+    usd_tolerance: float
+
+    def __post_init__(self) -> None:
+        self._chain = self.options.today.chain
+        self._tolerance = Tolerance(self.usd_tolerance, _TOLERANCE)
+        self._sampler = PriceSampler(ESTIMATE_SAMPLES, 0, topology=self.topology)
+        self._others = [chain for chain in self.scorer.weights if chain != self._chain]
+        self._today = self._build(self.options.today)
+        self._known_shortages = list_known_shortages(self.topology, self.scorer.day)
         self._trials: dict[object, Trial | None] = {}
         """By `Layout.kind`, which ignores the names and the order of servers."""
 
     def run(self, progress: Progress | None = None) -> ChainTrials:
-        options = self._options
+        options = self.options
         self._try(options.today)
         servers = self._screen_servers()
         steps = list(filter(None, map(self._try, options.list_steps(options.today, servers))))
@@ -154,7 +150,7 @@ class LocalSearch:
             distinct = self._select_front(sorted(front, key=lambda trial: trial.usd), _EXPANSION_TOLERANCE)
             pending = [trial for trial in distinct if trial.layout not in expanded]
             if not pending or len(self._trials) >= limit:
-                if self._scorer.has_promise:  # The others served only to reach further layouts.
+                if self.scorer.has_promise:  # The others served only to reach further layouts.
                     front = [trial for trial in front if not trial.shortfall]
                 eligible = {trial.layout: trial for trial in self._select_eligible(trials)}
                 return ChainTrials(
@@ -172,11 +168,11 @@ class LocalSearch:
         least = min(trial.shortfall for trial in trials)
         closest = [trial for trial in trials if trial.shortfall is least]
         if least is not Shortfall.NO_N_PLUS_ONE:
-            return [trial for trial in closest if self._scorer.keeps_promise(self._chain, trial.score.year)]
+            return [trial for trial in closest if self.scorer.keeps_promise(self._chain, trial.score.year)]
         fewest = min(trial.score.year.failed_fraction for trial in closest)
         best = [trial for trial in closest if trial.score.year.failed_fraction <= fewest * NO_WORSE]
         # If no change helps, or none ends an overload, the chain is not made cheaper either.
-        unchanged = (t for t in (closest if fewest > _HOPELESS else best) if t.layout == self._options.today)
+        unchanged = (t for t in (closest if fewest > _HOPELESS else best) if t.layout == self.options.today)
         return list(unchanged) or best
 
     def _try(self, layout: Layout) -> Trial | None:
@@ -186,63 +182,52 @@ class LocalSearch:
         return self._trials[layout.kind]
 
     def _evaluate(self, layout: Layout) -> Trial | None:
-        day = self._scorer.day
+        day = self.scorer.day
         design = self._build(layout)
-        is_variant = layout != self._options.today
-        if is_variant and list_shortages(design, self._topology, day) - self._known_shortages:
+        is_variant = layout != self.options.today
+        if is_variant and list_shortages(design, self.topology, day) - self._known_shortages:
             return None
-        score = self._scorer.score_chain(design, self._chain)
+        score = self.scorer.score_chain(design, self._chain)
         if math.isnan(score.year.failed_fraction):
             return None
-        site_usd = sum(self._site_costs.get(site, 0.0) for site in layout.sites)
+        site_usd = sum(self.site_costs.get(site, 0.0) for site in layout.sites)
         usd = estimate_bill(design, self._sampler) - site_usd
-        today = self._trials.get(self._options.today.kind)
-        shortfall = self._scorer.find_shortfall(self._chain, score, today.score if today else score)
-        moving_usd = estimate_moving_usd(self._today, design, day, self._scorer.last_day, self._sampler)
-        if today and not (self._scorer.has_limits or self._options.keeps_data(layout)):
+        today = self._trials.get(self.options.today.kind)
+        shortfall = self.scorer.find_shortfall(self._chain, score, today.score if today else score)
+        moving_usd = estimate_moving_usd(self._today, design, day, self.scorer.last_day, self._sampler)
+        if today and not (self.scorer.has_limits or self.options.keeps_data(layout)):
             moving_usd += _DATA_RISK * today.usd
-        return Trial(
-            layout=layout,
-            usd=usd,
-            moving_usd=moving_usd,
-            score=score,
-            change_count=self._options.count_changes(layout),
-            shortfall=shortfall,
-        )
+        return Trial(layout, usd, moving_usd, score, self.options.count_changes(layout), shortfall)
 
     def _build(self, layout: Layout) -> Topology:
         """Return the cluster with a layout, and without the other chains."""
-        design = without_chains(self._options.build(self._topology, layout), self._others)
-        return self._scorer.prepare(complete(self._topology, design, self._scorer.day))
+        design = without_chains(self.options.build(self.topology, layout), self._others)
+        return self.scorer.prepare(complete(self.topology, design, self.scorer.day))
 
     def _select_front(self, trials: Sequence[Trial], share: float) -> list[Trial]:
         points = [self._to_point(trial) for trial in trials]
         tolerance = self._tolerance._replace(share=share)
-        return [trials[index] for index in select_front(points, tolerance, self._site_costs)]
+        return [trials[index] for index in select_front(points, tolerance, self.site_costs)]
 
     def _to_point(self, trial: Trial) -> Point:
         year = trial.score.year
-        keeps_promise = self._scorer.keeps_promise(self._chain, year)
+        keeps_promise = self.scorer.keeps_promise(self._chain, year)
         flaws = (not trial.score.may_have_n_plus_one, not trial.score.keeps_level, not keeps_promise)
-        return Point(
-            trial.usd,
-            (year.failed_fraction, *year.p99_by_group.values(), *flaws, trial.shortfall),
-            trial.layout.sites,
-            trial.moving_usd,
-        )
+        values = (year.failed_fraction, *year.p99_by_group.values(), *flaws, trial.shortfall)
+        return Point(trial.usd, values, trial.layout.sites, trial.moving_usd)
 
     def _screen_servers(self) -> list[NewReplica]:
         """Return the servers that are worth combining, by how each does as the chain's only one.
 
         A new server drops out for one that matches it in its own place, or for better ones in several other sites.
         """
-        today, servers = self._options.today, list(self._options.servers)
+        today, servers = self.options.today, list(self.options.servers)
         places = Counter((server.workload, server.machine.place) for server in servers)
         site_count = len({server.machine.site for server in servers})
         has_local_alternatives = max(places.values(), default=0) > 1
         if site_count <= _MAX_BETTER_SITES and not has_local_alternatives:
             return servers
-        count = self._topology.platform.get_service(self._chain).needed
+        count = self.topology.platform.get_service(self._chain).needed
         points = {}
         for server in servers:
             if server.is_bought and (trial := self._evaluate(replace(today, replicas=(server,) * count))):
@@ -260,16 +245,16 @@ class LocalSearch:
 
     def _matches(self, first: Point, second: Point) -> bool:
         """Return whether the first point is as good as the second, so that it alone forms their front."""
-        return select_front([first, second], self._tolerance, self._site_costs) == [0]
+        return select_front([first, second], self._tolerance, self.site_costs) == [0]
 
     def _list_seeds(self, servers: Collection[NewReplica]) -> Sequence[Layout]:
         """Return the layouts that `size_workers` compares, which can be many steps away."""
-        topology, today = self._topology, self._options.today
+        topology, today = self.topology, self.options.today
         prices = {
-            s: usd for s, usd in self._options.servers.items() if s in servers and s.workload == self._chain
+            s: usd for s, usd in self.options.servers.items() if s in servers and s.workload == self._chain
         }
-        demand = ClusterDemand(topology, self._scorer.day)
-        planner = ChainPlanner(demand, self._scorer.last_day, self._sampler, prices=prices)
+        demand = ClusterDemand(topology, self.scorer.day)
+        planner = ChainPlanner(demand, self.scorer.last_day, self._sampler, prices=prices)
         additions = planner.list_replica_sets(self._chain)
         return [replace(today, replicas=(*today.replicas, *replicas)) for replicas in additions]
 

@@ -42,9 +42,10 @@ from meshlab.capacity.explore.scoring.frontier import (
     FRONTIER_TOLERANCE,
     NEGLIGIBLE_SHARE,
     USD_TOLERANCE,
+    Tolerance,
+    select_front,
     select_frontier,
 )
-from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.scoring.scores import ScoredDesign, Scorer, build_scorer, is_slower, rate_groups
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.progress import Progress, StepCounter
@@ -97,14 +98,7 @@ def search_chains(
     today = scorer.score(CURRENT_DESIGN_NAME, topology, (), sampler)
     if math.isnan(today.failed_fraction):
         return None
-    return _Search(
-        today=today,
-        scorer=scorer,
-        limits=limits,
-        seed=seed,
-        scheduler=scheduler,
-        steps=StepCounter(2 * len(chains) + 3, progress),
-    ).run()
+    return _Search(today, scorer, limits, seed, scheduler, StepCounter(2 * len(chains) + 3, progress)).run()
 
 
 @dataclass(frozen=True)
@@ -151,41 +145,35 @@ def _list_options(topology: Topology, scorer: Scorer, chain: str) -> ChainOption
     return ChainOptions(ClusterDemand(topology, scorer.day), chain, scorer.last_day, sampler)
 
 
+@dataclass(eq=False)
 class _Search:
     """One run of `search_chains`. It remembers each design that it has built."""
 
-    def __init__(
-        self,
-        today: ScoredDesign,
-        scorer: Scorer,
-        limits: Limits,
-        seed: int,
-        scheduler: str,
-        steps: StepCounter,
-    ) -> None:
-        self._today = today
-        self._scorer = scorer
-        self._limits = limits
-        self._seed = seed
-        self._scheduler = scheduler
-        self._progress = steps
-        self._usd_tolerance = USD_TOLERANCE * today.usd_per_month
-        fixes = apply_fixes(today.topology, severities=["error"])
+    today: ScoredDesign
+    scorer: Scorer
+    limits: Limits
+    seed: int
+    scheduler: str
+    steps: StepCounter
+
+    def __post_init__(self) -> None:
+        self._usd_tolerance = USD_TOLERANCE * self.today.usd_per_month
+        fixes = apply_fixes(self.today.topology, severities=["error"])
         base = fixes.topology
-        chains = list(scorer.weights)
-        options = self._map(partial(_list_options, base, scorer), chains, "servers for {}")
+        chains = list(self.scorer.weights)
+        options = self._map(partial(_list_options, base, self.scorer), chains, "servers for {}")
         self._site_costs = estimate_site_costs(
             base, options, PriceSampler(ESTIMATE_SAMPLES, 0, topology=base)
         )
         self._build = _Builder(
-            today=today,
+            today=self.today,
             base=base,
             fixes=tuple(dict.fromkeys(f"fix the review error {finding.rule}" for finding in fixes.fixed)),
             options=dict(zip(chains, options, strict=True)),
-            scorer=scorer,
-            sampler=PriceSampler(DEFAULT_SAMPLE_COUNT, seed, topology=base),
+            scorer=self.scorer,
+            sampler=PriceSampler(DEFAULT_SAMPLE_COUNT, self.seed, topology=base),
             known_errors=list_errors(base),
-            known_shortages=list_known_shortages(base, scorer.day),
+            known_shortages=list_known_shortages(base, self.scorer.day),
         )
         self._built: dict[tuple[Layout, ...], ScoredDesign | None] = {}
         self._moving_usd: dict[Layout, float] = {}
@@ -194,50 +182,46 @@ class _Search:
         self, work: Callable[[Job], Result], jobs: Sequence[Job], step: str
     ) -> list[Result]:
         """Return the result of each job. Each is a step of the progress, which `step` describes."""
-        results = map_on_dask(work, jobs, self._scheduler) if self._scheduler else map(work, jobs)
+        results = map_on_dask(work, jobs, self.scheduler) if self.scheduler else map(work, jobs)
         done = []
-        for chain in self._scorer.weights:
-            self._progress.begin(step.format(chain))
+        for chain in self.scorer.weights:
+            self.steps.begin(step.format(chain))
             done.append(next(results))
         return [*done, *results]
 
     def run(self) -> Exploration:
-        today, scorer = self._today, self._scorer
+        today, scorer = self.today, self.scorer
         base, site_costs = self._build.base, self._site_costs
         searches = [
             LocalSearch(base, o, scorer, site_costs, self._usd_tolerance)
             for o in self._build.options.values()
         ]
-        run = partial(LocalSearch.run, progress=None if self._scheduler else self._progress.report_substep)
+        run = partial(LocalSearch.run, progress=None if self.scheduler else self.steps.report_substep)
         results = self._map(run, searches, "layouts of {}")
         self._moving_usd = {trial.layout: trial.moving_usd for result in results for trial in result.trials}
-        self._progress.begin("the frontier")
+        self.steps.begin("the frontier")
         finalists, tolerance = self._select_finalists(results)
         designs = self._build_all(finalists)
         cheapest = combine_cheapest(results, site_costs, self._usd_tolerance)[:_CHEAPEST_FINALISTS]
         candidates = self._build_all([finalists[0], *(item.layouts for item in cheapest)])
         designs |= candidates
-        candidates |= self._select_frontier(designs, results, None)
+        eligible = {key for key in designs if _is_eligible(key, results)}
+        candidates |= select_frontier(designs, eligible, None, today)
         layouts = self._choose(candidates, results)
-        front = self._select_frontier(designs, results, layouts)
+        front = select_frontier(designs, eligible, layouts, today)
         frontier = {key: _with_name(designs[key], f"design-{n}") for n, key in enumerate(front, 1)}
-        self._progress.begin("the next step")
+        self.steps.begin("the next step")
         steps = self._find_steps(results)
-        self._progress.begin("uncertain inputs")
+        self.steps.begin("uncertain inputs")
         recommended, certainty, alternatives = None, None, []
         if layouts is not None:
             recommended = frontier[layouts]
-            others = (d for key, d in frontier.items() if key != layouts and _is_eligible(key, results))
+            others = (d for key, d in frontier.items() if key != layouts and key in eligible)
             nearest = sorted(others, key=lambda design: abs(design.usd_per_month - recommended.usd_per_month))
             alternatives = self._find_alternatives(results, layouts, recommended, frontier)
-            certainty = assess_certainty(
-                recommended=recommended,
-                alternatives=[*nearest[:_MAX_ALTERNATIVES], *alternatives],
-                today=today,
-                scorer=scorer,
-                seed=self._seed,
-            )
-        self._progress.end()
+            contenders = [*nearest[:_MAX_ALTERNATIVES], *alternatives]
+            certainty = assess_certainty(recommended, contenders, today, scorer, self.seed)
+        self.steps.end()
         unfinished = [result.options.today.chain for result in results if not result.is_complete]
         unusable = {
             chain: _explain_unusable_sites(base, scorer, options)
@@ -251,7 +235,7 @@ class _Search:
             steps=tuple(steps),
             alternatives=tuple(alternatives),
             scorer=scorer,
-            limits=self._limits,
+            limits=self.limits,
             layout_count=sum(len(result.trials) for result in results),
             tolerance=tolerance,
             unfinished=tuple(unfinished),
@@ -262,9 +246,9 @@ class _Search:
         self, designs: dict[tuple[Layout, ...], ScoredDesign], results: Sequence[ChainTrials]
     ) -> tuple[Layout, ...] | None:
         """Return the layouts to recommend. They are eligible, unless no such design is within the limits."""
-        scorer = self._scorer
+        scorer = self.scorer
         for keys in ([key for key in designs if _is_eligible(key, results)], list(designs)):
-            figures = [get_figures(designs[key], self._today, scorer) for key in keys]
+            figures = [get_figures(designs[key], self.today, scorer) for key in keys]
             if (choice := choose(figures, scorer.budget, scorer.has_promise)) is not None:
                 return keys[choice]
         return None
@@ -273,9 +257,9 @@ class _Search:
         """Return the designs that are sound, by their layouts."""
         wanted = list(dict.fromkeys(candidates))
         new = [layouts for layouts in wanted if layouts not in self._built]
-        designs = map_on_dask(self._build, new, self._scheduler) if self._scheduler else map(self._build, new)
+        designs = map_on_dask(self._build, new, self.scheduler) if self.scheduler else map(self._build, new)
         for number, (layouts, design) in enumerate(zip(new, designs, strict=True), 1):
-            self._progress.report_substep(number, len(new), f"design {number} of {len(new)}")
+            self.steps.report_substep(number, len(new), f"design {number} of {len(new)}")
             moving_usd = sum(self._moving_usd[layout] for layout in layouts)
             self._built[layouts] = replace(design, moving_usd=moving_usd) if design and moving_usd else design
         return {layouts: design for layouts in wanted if (design := self._built[layouts])}
@@ -286,10 +270,8 @@ class _Search:
         Whatever the tolerance, those near the budget stay, and so does the fastest for each group of users.
         """
         site_costs = self._site_costs
-        combinations = combine(results, self._scorer, site_costs, self._usd_tolerance)
-        points = [
-            Point(item.get_usd(site_costs), item.values, moving_usd=item.moving_usd) for item in combinations
-        ]
+        combinations = combine(results, self.scorer, site_costs, self._usd_tolerance)
+        points = [item.to_point(site_costs) for item in combinations]
         tolerance = FRONTIER_TOLERANCE
         limit = min(scale_effort(_MAX_FINALISTS, result.options.today) for result in results)
         while len(kept := select_front(points, Tolerance(0.0, tolerance))) > limit and tolerance < 1:
@@ -298,8 +280,8 @@ class _Search:
         for result in results:
             current = current.add(result.trials[0], weight=0.0)  # today's layout, for its price only
         finalists = [current, *(combinations[index] for index in kept)]
-        unchanged = self._build_all([current.layouts]).get(current.layouts, self._today)
-        spare_usd = self._limits.budget - unchanged.usd_per_month + self._usd_tolerance
+        unchanged = self._build_all([current.layouts]).get(current.layouts, self.today)
+        spare_usd = self.limits.budget - unchanged.usd_per_month + self._usd_tolerance
         current_usd = current.get_usd(site_costs)
         affordable = [c for c in combinations if c.get_usd(site_costs) - current_usd <= spare_usd]
         if spare_usd < math.inf:
@@ -313,15 +295,6 @@ class _Search:
             )
         return [item.layouts for item in finalists], tolerance
 
-    def _select_frontier(
-        self,
-        designs: dict[tuple[Layout, ...], ScoredDesign],
-        results: Sequence[ChainTrials],
-        chosen: tuple[Layout, ...] | None,
-    ) -> dict[tuple[Layout, ...], ScoredDesign]:
-        eligible = {key for key in designs if _is_eligible(key, results)}
-        return select_frontier(designs, eligible, chosen, self._today)
-
     def _find_steps(self, results: Sequence[ChainTrials]) -> list[ScoredDesign]:
         """Return the steps that improve something and worsen nothing, by failed requests saved for each dollar."""
         current = tuple(result.options.today for result in results)
@@ -329,7 +302,7 @@ class _Search:
         speedups: dict[tuple[Layout, ...], float] = {}
         for index, result in enumerate(results):
             before = result.trials[0]
-            weight = self._scorer.weights[before.layout.chain]
+            weight = self.scorer.weights[before.layout.chain]
             for step in result.steps:
                 if not self._is_improvement(before, step):
                     continue
@@ -342,9 +315,9 @@ class _Search:
             candidates.append(max(speedups, key=speedups.__getitem__))
         if ranks:
             candidates.append(min(ranks, key=lambda layouts: ranks[layouts].usd))
-        today = self._today
+        today = self.today
         built = self._build_all(candidates).values()
-        designs = [design for design in built if design.usd_per_month <= self._limits.budget]
+        designs = [design for design in built if design.usd_per_month <= self.limits.budget]
         designs.sort(
             key=lambda d: self._rank_step(
                 today.failed_fraction - d.failed_fraction,
@@ -355,7 +328,7 @@ class _Search:
 
     def _rank_step(self, saved: float, usd: float) -> _StepRank:
         """Free steps come first, by the failed requests that they save. Those that save none come last, by price."""
-        if saved < NEGLIGIBLE_SHARE * self._today.failed_fraction:
+        if saved < NEGLIGIBLE_SHARE * self.today.failed_fraction:
             return _StepRank(_SAVES_NOTHING, 0.0, usd)
         if usd <= self._usd_tolerance:
             return _StepRank(_FREE, -round(saved, 9), usd)
@@ -387,8 +360,8 @@ class _Search:
         frontier: Iterable[tuple[Layout, ...]],
     ) -> list[ScoredDesign]:
         """Return the most reliable designs that differ in one chain and cost no more. Other inputs may favour them."""
-        budget = self._limits.budget
-        is_budget_bound = budget < math.inf and not self._scorer.has_promise
+        budget = self.limits.budget
+        is_budget_bound = budget < math.inf and not self.scorer.has_promise
         spare_usd = budget - recommended.usd_per_month if is_budget_bound else self._usd_tolerance
         extra_failed = {}
         for index, result in enumerate(results):

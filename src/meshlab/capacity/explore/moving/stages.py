@@ -15,7 +15,7 @@ import math
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, fields, replace
 
-from meshlab.capacity.cost.lead_times import count_sync_days
+from meshlab.capacity.cost.hardware import count_sync_days
 from meshlab.capacity.explore.chain_placement import add_server, with_machines
 from meshlab.model import Component, Firewall, Link, Machine, Topology, Workload, Zone
 from meshlab.model.chains.recovery import estimate_recovery

@@ -4,8 +4,6 @@ The promise is the availability and latency that the user requires. A draw is on
 inputs. A level is the largest single loss that a chain survives; `simulate.verdict.table` defines it, and N+1.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
+from meshlab.base.reporting.blocks import Number, Section, Sentence, Table
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import redundancy
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, to_row
-from meshlab.capacity.report.document import Number, Risk, Section, Sentence, Table, numbered
+from meshlab.capacity.report.document import Risk, numbered
 
 TITLE = "Recommended changes"
 MAX_ACTIONS = 8

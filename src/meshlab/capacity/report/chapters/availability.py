@@ -1,26 +1,18 @@
-"""The sections on the availability of each service and on the quorum margin of each Raft group."""
-
-from __future__ import annotations
+"""The sections on each service's availability, each Raft group's quorum margin, and recovery times."""
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.reporting.blocks import Basis, Block, Figure, Number, Section, Sentence, Table
+from meshlab.base.units import humanize_duration
 from meshlab.capacity.advise import Advice
+from meshlab.capacity.forecast import Recovery
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, build_limited_table, to_row
-from meshlab.capacity.report.document import (
-    Basis,
-    Block,
-    Figure,
-    Number,
-    Section,
-    Sentence,
-    Table,
-    numbered,
-)
+from meshlab.capacity.report.document import numbered
 from meshlab.simulate.availability import ServiceAvailability, availability_notes
 from meshlab.simulate.availability.diagrams.cut_sets import RankedCutSet
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
@@ -104,13 +96,15 @@ def build_section(results: Answers, sources: Sources) -> Section:
     )
     if not services:
         return Section("Availability", tuple(blocks))
+    caption = ("Expected downtime of each service per year, with p05 to p95 intervals",)
+    headings = ("service", "availability", "nines", "downtime per year", "outages per year", "main cause")
     downtimes = build_limited_table(
-        ("Expected downtime of each service per year, with p05 to p95 intervals",),
-        headings=("service", "availability", "nines", "downtime per year", "outages per year", "main cause"),
-        items=services,
-        format_row=lambda service: _format_service(service, sources),
-        sources=sources,
-        command="availability",
+        caption,
+        headings,
+        services,
+        lambda service: _format_service(service, sources),
+        sources,
+        "availability",
     )
     figure = Figure("availability", ("Annual downtime of each service, by cause",))
     blocks += [figure, downtimes, _build_cut_set_table(services, sources)]
@@ -203,3 +197,44 @@ def get_quorum_basis(advice: Advice, sources: Sources) -> Basis:
     voters = sources.cite_spec(f"raft-groups, {advice.group}", f"voters {', '.join(advice.now.group.voters)}")
     rates = (sources.cite_failure_rate(critical.component) for critical in advice.now.critical_components)
     return sources.basis("margin", voters, *rates)
+
+
+def build_recovery_section(results: Answers, sources: Sources) -> Section | None:
+    """Return the recovery times; None if there is no chain node and no Raft group."""
+    if not results.recoveries:
+        return None
+    headings = ["workload", "after", "time (p05 to p95)", "method"]
+    if results.has_chain_nodes:
+        headings.append("risk that block replay never catches up")
+    rows = tuple(_format_recovery(recovery, sources)[: len(headings)] for recovery in results.recoveries)
+    caption = ("Time to catch up, from the end of an outage or the loss of a disk",)
+    return Section("Recovery time", (Table(caption, tuple(headings), rows),))
+
+
+def _format_recovery(recovery: Recovery, sources: Sources) -> Row:
+    basis = _get_recovery_basis(recovery, sources)
+    seconds = recovery.seconds
+    low, mid, high = (humanize_duration(round(value)) for value in (seconds.low, seconds.mid, seconds.high))
+    return to_row(
+        recovery.workload,
+        numbered(recovery.after, basis),
+        Number(f"{mid} ({low} to {high})", basis),
+        recovery.way,
+        Number(formatting.share(recovery.never), basis),
+    )
+
+
+def _get_recovery_basis(recovery: Recovery, sources: Sources) -> Basis:
+    topology = sources.topology
+    if any(group.name == recovery.workload for group in topology.raft_groups):
+        last_voter = topology.raft_group(recovery.workload).voters[-1]
+        members = (workload.name for workload in topology.workloads if workload.group == recovery.workload)
+        row_names = sources.get_row_names(("etcd", *members))
+        rows = sources.cite_matching_rows("growth.csv", recovery.source, users=row_names)
+        boot = sources.cite_parameter(f"machine.{last_voter}.boot")
+        return sources.basis("recovery", boot, *rows, *sources.cite_links())
+    role = topology.workload(recovery.workload).role
+    names = [f"{role}.catch-up", f"{role}.consensus-catch-up", f"{role}.resync", f"{role}.block-time"]
+    if "disk" in recovery.after:
+        names = ["disk.replace", f"{role}.resync"]
+    return sources.basis("chain-recovery", *map(sources.cite_parameter, names))

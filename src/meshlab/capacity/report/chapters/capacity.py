@@ -4,40 +4,35 @@
 A `Fit` compares today's demand for one resource with its size. A `Runout` forecasts when a resource is exhausted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
+from meshlab.base.reporting.blocks import Basis, Block, Figure, Line, Number, Section, Table
 from meshlab.capacity.forecast import Fit, Resource
 from meshlab.capacity.forecast.fits import format_resource_amount, format_resource_value
-from meshlab.capacity.forecast.workload_sizes import WorkloadSize
+from meshlab.capacity.forecast.requirements import WorkloadSize
 from meshlab.capacity.report import formatting
-from meshlab.capacity.report.answers import Answers
+from meshlab.capacity.report.answers import NOTABLE_RISK, Answers, Runout
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, build_limited_table, to_row
-from meshlab.capacity.report.dates import NOTABLE_RISK, Runout
-from meshlab.capacity.report.document import Basis, Block, Figure, Line, Number, Section, Table, numbered
+from meshlab.capacity.report.document import numbered
 
 
 def build_section(results: Answers, sources: Sources) -> Section:
     """Return the forecasts, today's demand per machine and disk, and the workloads' minimum requirements."""
     blocks: list[Block] = []
     if results.runouts:
+        caption = ("Time until each resource runs out, soonest first",)
+        headings = (
+            "where",
+            "resource",
+            "used",
+            "time left (p10 to p90)",
+            "risk in horizon",
+            "growth data",
+            "impact",
+        )
         forecasts = build_limited_table(
-            ("Time until each resource runs out, soonest first",),
-            headings=(
-                "where",
-                "resource",
-                "used",
-                "time left (p10 to p90)",
-                "risk in horizon",
-                "growth data",
-                "impact",
-            ),
-            items=results.runouts,
-            format_row=lambda runout: _format_runout(runout, sources),
-            sources=sources,
-            command="capacity",
+            caption, headings, results.runouts, lambda runout: _format_runout(runout, sources), sources
         )
         blocks += [Figure("runout", ("Time until each resource runs out",)), forecasts]
     blocks.append(_build_machine_table([fit for fit in results.fits if not _is_disk_metric(fit)], sources))
@@ -112,14 +107,9 @@ def _build_machine_table(fits: Sequence[Fit], sources: Sources) -> Table:
         ]
         return to_row(machine, *cells, numbered(_assess_fits(list(by_name.values())), basis))
 
-    return build_limited_table(
-        ("Current demand and capacity per machine, fullest first",),
-        headings=("machine", *resources, "verdict"),
-        items=sorted(fits_by_machine, key=rank),
-        format_row=format_row,
-        sources=sources,
-        command="capacity",
-    )
+    caption = ("Current demand and capacity per machine, fullest first",)
+    headings = ("machine", *resources, "verdict")
+    return build_limited_table(caption, headings, sorted(fits_by_machine, key=rank), format_row, sources)
 
 
 def get_utilisation(fit: Fit) -> float:
@@ -135,13 +125,10 @@ def _build_disk_table(fits: Sequence[Fit], sources: Sources) -> Iterator[Table]:
         return to_row(f"{fit.machine}, {disk}", metric, Number(_format_demand(fit), basis), verdict)
 
     if fits:
+        caption = ("Required and available disk performance",)
+        headings = ("disk", "metric", "needed", "verdict")
         yield build_limited_table(
-            ("Required and available disk performance",),
-            headings=("disk", "metric", "needed", "verdict"),
-            items=sorted(fits, key=lambda fit: fit.fits),
-            format_row=format_row,
-            sources=sources,
-            command="capacity",
+            caption, headings, sorted(fits, key=lambda fit: fit.fits), format_row, sources
         )
 
 
@@ -179,14 +166,7 @@ def _build_requirements_table(results: Answers, sources: Sources) -> Iterator[Ta
         day = Number(f"{results.day.day} {results.day:%B %Y}", basis)
         caption: Line = ("Minimum workload requirements, and data size on ", day)
         headings = ("workload", "runs", "cores", "memory", "storage")
-        yield build_limited_table(
-            caption,
-            headings,
-            items=sources.workload_sizes,
-            format_row=format_row,
-            sources=sources,
-            command="capacity",
-        )
+        yield build_limited_table(caption, headings, sources.workload_sizes, format_row, sources)
 
 
 def _cite_requirements(size: WorkloadSize, sources: Sources) -> tuple[str, ...]:

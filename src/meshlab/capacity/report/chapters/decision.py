@@ -5,15 +5,14 @@ The bill steps lead from today's bill (the first) through groups of orders to th
 orders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
+from meshlab.base.reporting.blocks import Basis, Table
 from meshlab.capacity.purchasing.bill_steps import BillStep
 from meshlab.capacity.purchasing.schedule import Schedule
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.tables import build_row
-from meshlab.capacity.report.document import Basis, Table, numbered
+from meshlab.capacity.report.document import numbered
 
 
 def describe_bill(bill_steps: Sequence[BillStep]) -> str:

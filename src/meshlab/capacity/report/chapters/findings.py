@@ -1,10 +1,9 @@
 """The sections on the design review, the plan's limitations, and missing input."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.base.reporting.blocks import Block, ItemList, Number, Section, Sentence, Table
 from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.capacity.forecast import summarise_capacity
 from meshlab.capacity.inputs import describe_unused_inputs
@@ -12,7 +11,7 @@ from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import to_row
-from meshlab.capacity.report.document import Block, ItemList, Number, Section, Sentence, Table, numbered
+from meshlab.capacity.report.document import numbered
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.review import Finding

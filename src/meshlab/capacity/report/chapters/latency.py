@@ -1,27 +1,14 @@
 """The section on request and Raft commit latency."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 
+from meshlab.base.reporting.blocks import Basis, Block, Figure, ItemList, Line, Number, Section, Table
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, to_row
-from meshlab.capacity.report.consequences import Consequence
-from meshlab.capacity.report.document import (
-    Basis,
-    Block,
-    Figure,
-    ItemList,
-    Line,
-    Number,
-    Risk,
-    Section,
-    Table,
-    numbered,
-)
+from meshlab.capacity.report.document import Consequence, Risk, numbered
 from meshlab.simulate.latency import Latency
 from meshlab.simulate.paths.hops import format_failed_share
 

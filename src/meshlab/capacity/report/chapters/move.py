@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.base.reporting.blocks import Basis, Block, ItemList, Line, Section, Sentence, Table
 from meshlab.capacity.cost.hardware import estimate_purchase
 from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.evaluated_design import EvaluatedDesign
@@ -20,7 +21,7 @@ from meshlab.capacity.explore.scoring.scores import find_slowest_p99s, is_slower
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
-from meshlab.capacity.report.document import Basis, Block, ItemList, Line, Section, Sentence, Table, numbered
+from meshlab.capacity.report.document import numbered
 from meshlab.capacity.report.promises import list_promises
 from meshlab.capacity.service_changes import list_request_changes, pair_chains
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
@@ -191,10 +192,8 @@ def _build_chain_table(decision: Decision, basis: Basis) -> Table | None:
     for old, new in pair_chains(today, chosen):
         if old.main.name not in today.requests or new.main.name not in chosen.requests:
             continue
-        before, after = (
-            _describe_chain(today, old.main.name, groups),
-            _describe_chain(chosen, new.main.name, groups),
-        )
+        before = _describe_chain(today, old.main.name, groups)
+        after = _describe_chain(chosen, new.main.name, groups)
         cells = map(_format_change, before, after, strict=True)
         rows.append(build_row((new.main.name, *cells), basis))
     latencies = [f"p99 for {group} (ms)" for group in groups] if len(groups) > 1 else ["p99 (ms)"]

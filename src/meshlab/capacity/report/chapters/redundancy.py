@@ -1,10 +1,9 @@
 """The section on N+1 capacity: its end and fix per node pool, the exceptions, and the effect of each loss today."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.base.reporting.blocks import Basis, Section
 from meshlab.capacity.explore.sizing import PoolSizing, Sizing
 from meshlab.capacity.forecast.headroom import GROWTH, Headroom, PoolHeadroom
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
@@ -13,7 +12,6 @@ from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import capacity
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import TextTable
-from meshlab.capacity.report.document import Basis, Section
 from meshlab.model.tables.loading import load_prices
 from meshlab.simulate.verdict.headlines import describe_effect
 from meshlab.simulate.verdict.losses import NO_LOSS, Level
@@ -98,13 +96,8 @@ def _format_loss(row: LossRow) -> tuple[str, ...]:
     names = formatting.join_names([loss.name for loss in row.losses], 3)
     lost = "nothing" if row.loss == NO_LOSS else f"{row.loss.kind} {names}"
     load = "unknown" if row.load is None else f"{100 * row.load:,.0f} %"
-    return (
-        lost,
-        row.service,
-        _CHAIN_LABELS[row.status],
-        load if row.is_available else "",
-        describe_effect(row),
-    )
+    shown_load = load if row.is_available else ""
+    return lost, row.service, _CHAIN_LABELS[row.status], shown_load, describe_effect(row)
 
 
 def _list_tables(sizing: Sizing) -> Iterator[TextTable]:

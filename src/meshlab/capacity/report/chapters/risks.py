@@ -3,16 +3,13 @@
 from collections.abc import Iterator, Sequence
 
 from meshlab.capacity.forecast import Fit, Resource
-from meshlab.capacity.forecast.forecast import REQUESTS
+from meshlab.capacity.forecast.forecast import REQUESTS, find_shortfalls
 from meshlab.capacity.forecast.headroom import GROWTH
-from meshlab.capacity.forecast.summary import find_shortfalls
 from meshlab.capacity.report import formatting
-from meshlab.capacity.report.answers import Answers
+from meshlab.capacity.report.answers import NOTABLE_RISK, Answers, Runout
 from meshlab.capacity.report.chapters import availability, capacity, latency, redundancy, users
 from meshlab.capacity.report.chapters.sources import Sources
-from meshlab.capacity.report.consequences import Consequence, get_consequence
-from meshlab.capacity.report.dates import NOTABLE_RISK, Runout
-from meshlab.capacity.report.document import Risk
+from meshlab.capacity.report.document import Consequence, Risk, get_consequence
 from meshlab.model import Topology
 from meshlab.review.summary import summarise_findings
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, ServiceAvailability
@@ -150,11 +147,10 @@ def _list_single_loss_risks(results: Answers, sources: Sources) -> Iterator[Risk
         )
         action = "Run three healthy etcd members in separate failure domains"
         yield Risk.cite(Consequence.CLUSTER_OUTAGE, problem, action, basis)
+    chains = (row.workload.name for row in results.chains if row.workload.is_blockchain)
     reported_names = {
         *results.services_down,
-        *(
-            row.workload.name for row in results.chains if row.workload.is_blockchain
-        ),  # The headline has them.
+        *chains,  # The headline has them.
         *_list_reviewed_components(results, "single-replica-local-disk"),
     }
     if names := [name for name in headroom.unavailable if name not in reported_names]:

@@ -2,9 +2,10 @@
 
 from typing import NamedTuple
 
+from meshlab.base.reporting.blocks import Basis, ItemList, Section
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import TextTable
-from meshlab.capacity.report.document import Basis, ItemList, Section, numbered
+from meshlab.capacity.report.document import numbered
 
 
 class SearchText(NamedTuple):

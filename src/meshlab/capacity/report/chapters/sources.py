@@ -4,21 +4,20 @@ Each number of a plan has a basis: the key of the method that computed it, and t
 A provenance is the text in which an analysis result repeats the sources of its inputs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from datetime import date
 from functools import cached_property
 from pathlib import PurePath
 
+from meshlab.base.reporting.blocks import Basis
 from meshlab.base.units import humanize_duration
 from meshlab.capacity.examples import EXAMPLE_SOURCE, list_example_notes
 from meshlab.capacity.forecast import list_workload_sizes
-from meshlab.capacity.forecast.workload_sizes import WorkloadSize
+from meshlab.capacity.forecast.requirements import WorkloadSize
 from meshlab.capacity.provenance import split_source
 from meshlab.capacity.report.chapters.methods import INPUT_METHOD
-from meshlab.capacity.report.document import Basis, Source
+from meshlab.capacity.report.document import Source
 from meshlab.capacity.report.formatting import YEAR, quantity
 from meshlab.model import Distribution, Topology
 from meshlab.model.components import Reliability

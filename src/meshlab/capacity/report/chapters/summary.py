@@ -1,10 +1,19 @@
 """The opening of a plan: one page with the decision, the bill and the main risks, and then the key results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
-from meshlab.capacity.chains import list_unknown_inputs
+from meshlab.base.reporting.blocks import (
+    Basis,
+    Block,
+    Figure,
+    Heading,
+    ItemList,
+    Line,
+    Section,
+    Sentence,
+    Table,
+)
+from meshlab.capacity.chains import HEADINGS, ChainSummary, list_unknown_inputs
 from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.explore.sizing import Sizing
 from meshlab.capacity.forecast.demand import RESOURCES
@@ -13,9 +22,8 @@ from meshlab.capacity.purchasing.schedule import summarize_purchases
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import (
-    bill_parts,
+    availability,
     capacity,
-    chains,
     cost,
     decision,
     redundancy,
@@ -25,22 +33,9 @@ from meshlab.capacity.report.chapters import (
 from meshlab.capacity.report.chapters.risks import select_main_risks
 from meshlab.capacity.report.chapters.search import SearchText
 from meshlab.capacity.report.chapters.sources import Sources
-from meshlab.capacity.report.chapters.tables import to_row
-from meshlab.capacity.report.document import (
-    Basis,
-    Block,
-    Figure,
-    Heading,
-    ItemList,
-    Line,
-    Risk,
-    Section,
-    Sentence,
-    Summary,
-    Table,
-    Verdict,
-    numbered,
-)
+from meshlab.capacity.report.chapters.tables import Row, to_row
+from meshlab.capacity.report.document import Risk, Summary, Verdict, numbered
+from meshlab.model import Workload
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.simulate.verdict.headlines import describe_first_failure
 from meshlab.simulate.verdict.row import Status
@@ -82,7 +77,7 @@ def summarise(
     money = [*schedule.notes, *list_example_notes(ordered)]
     details = (note for note in (*notes, *_list_details(results)) if note not in (*limits, *money))
     bill_steps = list_bill_steps(schedule, _MAX_LISTED_ORDERS)
-    parts = bill_parts.split_bill(results, round(schedule.usd_today))
+    parts = cost.split_bill(results, round(schedule.usd_today))
     return Summary(
         headline=to_lines(*caveats, *headline),
         context=(
@@ -93,13 +88,13 @@ def summarise(
         details=to_lines(*unknown_inputs, *details),
         risks=select_main_risks(risks),
         verdicts=verdicts,
-        chains=chains.build_table(results, sources),
+        chains=_build_chain_table(results, sources),
         promises=users.build_promise_table(results, sources),
         bill_steps=bill_steps,
         orders=decision.build_table(bill_steps, basis),
         money=to_lines(*money),
         bill_parts=parts,
-        bill=bill_parts.build_table(
+        bill=cost.build_parts_table(
             parts, bill_steps[0].is_lower_bound, cost.get_total_basis(results, sources)
         ),
     )
@@ -181,3 +176,46 @@ def _describe_earlier_limit(results: Answers, sources: Sources) -> Iterator[Line
             text = f"Even without a loss, {resource.subject}'s {resource.resource} {when}."
             yield numbered(text, capacity.get_resource_basis(resource, sources))
             return
+
+
+def _build_chain_table(results: Answers, sources: Sources) -> Table | None:
+    """Return one row for each chain, or None without chains."""
+    rows = tuple(_format_chain(chain, results, sources) for chain in results.chains)
+    return Table(("Chains, at median growth",), ("chain", *HEADINGS), rows) if rows else None
+
+
+def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Row:
+    stated = sources.basis("chains", *(_cite_workload(member, sources) for member in chain.members))
+    bases = (
+        stated,  # replicas
+        stated,  # survives loss of
+        stated,  # load after a loss
+        _get_limit_basis(chain, results, sources),
+        availability.get_service_basis(chain.availability, sources) if chain.availability else stated,
+        sources.basis("chains", *cost.get_total_basis(results, sources).sources),
+    )
+    *cells, usd = chain.format_cells()
+    # The main workload's row has the cost of the whole Service, and the column must add up.
+    cells.append(usd if chain.is_main else "")
+    return to_row(chain.workload.name, *map(numbered, cells, bases, strict=True))
+
+
+def _cite_workload(workload: Workload, sources: Sources) -> str:
+    values = {
+        "replicas": workload.replicas,
+        "requests-per-second": workload.requests_per_second,
+        "max-requests-per-second": workload.max_requests_per_second,
+    }
+    text = ", ".join(f"{key} {value:g}" for key, value in values.items() if value)
+    return sources.cite_spec(f"workloads, {workload.name}", text)
+
+
+def _get_limit_basis(chain: ChainSummary, results: Answers, sources: Sources) -> Basis:
+    for runout in results.runouts:
+        resource = runout.resource
+        if chain.limit and (resource.subject, resource.resource) == (
+            chain.limit.subject,
+            chain.limit.resource,
+        ):
+            return capacity.get_resource_basis(resource, sources)
+    return redundancy.get_basis(results, sources)

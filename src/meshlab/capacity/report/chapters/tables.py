@@ -3,8 +3,9 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+from meshlab.base.reporting.blocks import Basis, Line, Number, Table
 from meshlab.capacity.report.chapters.sources import Sources
-from meshlab.capacity.report.document import Basis, Line, Number, Table, numbered
+from meshlab.capacity.report.document import numbered
 
 MAX_ROWS = 30
 Row = tuple[Line, ...]
@@ -39,13 +40,13 @@ def build_row(cells: Iterable[str], basis: Basis) -> Row:
 def build_limited_table[T](
     caption: Line,
     headings: tuple[str, ...],
-    items: Sequence[T],
+    rows: Sequence[T],
     format_row: Callable[[T], Row],
     sources: Sources,
-    command: str,
+    command: str = "capacity",
 ) -> Table:
-    """Return a table of the first `MAX_ROWS` items. If there are more, the caption names the `command` with all."""
-    if len(items) > MAX_ROWS:
-        note = f"; {MAX_ROWS} of {len(items):,} rows, see `meshlab {command} --json` for all"
+    """Return a table of the first `MAX_ROWS` rows. If there are more, the caption names the `command` with all."""
+    if len(rows) > MAX_ROWS:
+        note = f"; {MAX_ROWS} of {len(rows):,} rows, see `meshlab {command} --json` for all"
         caption = (*caption, *numbered(note, sources.get_count_basis()))
-    return Table(caption, headings, tuple(map(format_row, items[:MAX_ROWS])))
+    return Table(caption, headings, tuple(map(format_row, rows[:MAX_ROWS])))

@@ -2,16 +2,15 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
 
-from meshlab.capacity.explore.chain_clients import find_other_clients
+from meshlab.base.reporting.blocks import Basis, Table
+from meshlab.capacity.explore.chain_layouts import find_other_clients
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import availability
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
-from meshlab.capacity.report.consequences import Consequence
-from meshlab.capacity.report.document import Basis, Risk, Table, numbered
+from meshlab.capacity.report.document import Consequence, Risk, numbered
 from meshlab.capacity.report.failure_causes import Cause, Impact
 from meshlab.capacity.report.promises import GroupPromise
 from meshlab.model import Workload
@@ -39,25 +38,15 @@ _COMMON_CAUSE_ACTIONS = {
 }
 
 
-class _Wording(NamedTuple):
-    cause: str
-    action: str
-
-
 def list_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
     """Yield the causes that fail the most requests, the worst first."""
     notable = [impact for impact in results.impacts if max(impact.shares.values()) >= _MIN_SHARE]
     for impact in notable[:_MAX_IMPACTS]:
-        wording = _describe_cause(results.table, impact.cause)
+        cause, action = _describe_cause(results.table, impact.cause)
         basis = _get_basis(results, sources, list(impact.shares))
-        problem = f"{_describe_size(impact)}, {wording.cause}"
-        yield Risk(
-            Consequence.FAILED_REQUESTS,
-            numbered(problem, basis),
-            numbered(wording.action, basis),
-            impact.requests,
-            is_urgent=impact.cause.kind == "fork",
-        )
+        problem, remedy = numbered(f"{_describe_size(impact)}, {cause}", basis), numbered(action, basis)
+        is_urgent = impact.cause.kind == "fork"
+        yield Risk(Consequence.FAILED_REQUESTS, problem, remedy, impact.requests, is_urgent)
 
 
 def _get_basis(results: Answers, sources: Sources, chains: list[str]) -> Basis:
@@ -66,15 +55,16 @@ def _get_basis(results: Answers, sources: Sources, chains: list[str]) -> Basis:
     return sources.basis("failed-requests", *cited)
 
 
-def _describe_cause(table: LossTable, cause: Cause) -> _Wording:
+def _describe_cause(table: LossTable, cause: Cause) -> tuple[str, str]:
+    """Return the words for a cause, and the action against it."""
     topology, subject = table.design.topology, cause.subject
     if cause.kind == "common" and (common := find_common_cause(subject)):
-        return _Wording(f"from {common.describe(subject)}", _COMMON_CAUSE_ACTIONS[common])
+        return (f"from {common.describe(subject)}", _COMMON_CAUSE_ACTIONS[common])
     match cause.kind:
         case "fork":
-            return _Wording(f"unless a client is upgraded: {subject}", "Upgrade the client")
+            return (f"unless a client is upgraded: {subject}", "Upgrade the client")
         case "halt":
-            return _Wording(
+            return (
                 f"from halts of the {topology.workload(subject).role} network",
                 "No design prevents them; exclude them from your promise",
             )
@@ -82,19 +72,17 @@ def _describe_cause(table: LossTable, cause: Cause) -> _Wording:
             members = topology.platform.get_service(subject).workloads
             clients = dict.fromkeys(client for member in members for client in list_clients(member))
             action = _advise_on_clients(table, members)
-            return _Wording(f"from a software fault of {' or '.join(clients)}", action)
+            return (f"from a software fault of {' or '.join(clients)}", action)
         case "restart":
-            return _Wording("from planned restarts", f"Add a replica of {subject}")
+            return ("from planned restarts", f"Add a replica of {subject}")
         case "overlap":
-            return _Wording(
-                "from two failures at once", f"Add a replica of {subject}, or shorten the repairs"
-            )
+            return ("from two failures at once", f"Add a replica of {subject}, or shorten the repairs")
         case "load":
-            return _Wording("from the usual load, without any failure", f"Add capacity to {subject}")
+            return ("from the usual load, without any failure", f"Add capacity to {subject}")
     kind = topology[subject].kind
     spare = "an uplink" if kind == "uplink" else "a replica"
     action = f"Add {spare} that does not depend on {subject}, or shorten its repair time"
-    return _Wording(f"from the loss of {kind} {subject}", action)
+    return (f"from the loss of {kind} {subject}", action)
 
 
 def _advise_on_clients(table: LossTable, members: Sequence[Workload]) -> str:

@@ -9,16 +9,15 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.base.reporting.blocks import Line, Number
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
-from meshlab.capacity.forecast.summary import find_shortfalls
+from meshlab.capacity.forecast.forecast import find_shortfalls
 from meshlab.capacity.report import formatting
-from meshlab.capacity.report.answers import Answers
+from meshlab.capacity.report.answers import NOTABLE_RISK, Answers
 from meshlab.capacity.report.chapters import availability, capacity, cost, latency, redundancy, search
 from meshlab.capacity.report.chapters.findings import MISSING_INPUT_TITLE
 from meshlab.capacity.report.chapters.sources import Sources
-from meshlab.capacity.report.consequences import Consequence
-from meshlab.capacity.report.dates import NOTABLE_RISK
-from meshlab.capacity.report.document import Line, Number, Risk, Verdict, numbered
+from meshlab.capacity.report.document import Consequence, Risk, Verdict, numbered
 from meshlab.model.assumptions.scope import NODE_STATES, NODES
 from meshlab.simulate.verdict.headlines import (
     capitalize,
@@ -62,12 +61,8 @@ def list_verdicts(results: Answers, sources: Sources, searched: search.SearchTex
     add("Is it big enough?", "Enough capacity today", _assess_capacity(results, sources), scope.missing)
     add("Until when?", "Lasts until the horizon", _assess_horizon(results, sources), scope.missing)
     add("Is it available?", "Highly available", _assess_availability(results, sources), scope.missing)
-    add(
-        "Is a quorum safe?",
-        "Quorum is safe",
-        _assess_quorums(results, sources),
-        scope.reasons(NODES, NODE_STATES),
-    )
+    node_gaps = scope.reasons(NODES, NODE_STATES)
+    add("Is a quorum safe?", "Quorum is safe", _assess_quorums(results, sources), node_gaps)
     add("Is it fast enough?", speed_topic, speed)
     add("At what price?", "Monthly cost", _assess_cost(results, sources), scope.reasons(NODES))
     add("Which design?", "Best design", best_design, scope.missing)
