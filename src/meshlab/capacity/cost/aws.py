@@ -144,7 +144,7 @@ def _price_volumes(
         for region, volumes in sorted(by_region.items()):
             size_gib = sum(disk.size for disk in volumes) / GIB
             name = f"EBS {medium}, {region}" if len(by_region) > 1 else f"EBS {medium}"
-            yield make_optional_line(name, medium, size_gib, "GiB", sampler, region)
+            yield make_optional_line(name, medium, size_gib, "GiB", sampler, region=region)
             performance_pricers = {"gp3": _price_gp3_extras, "io1": _price_io1_iops, "io2": _price_io2_iops}
             if medium in performance_pricers:
                 yield from performance_pricers[medium](volumes, sampler)

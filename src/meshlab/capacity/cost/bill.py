@@ -104,7 +104,7 @@ def _build_total_item(lines: list[BillLine], sampler: PriceSampler) -> CostItem:
 
 def _build_item(line: BillLine, missing: tuple[str, ...], sampler: PriceSampler) -> CostItem:
     monthly = Estimate.from_samples(line.monthly, method=f"{sampler.count} samples, seed {sampler.seed}")
-    return CostItem(line.item, line.count, line.unit, monthly, line.source, missing)
+    return CostItem(line.item, line.count, line.unit, monthly, line.source, missing=missing)
 
 
 def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:

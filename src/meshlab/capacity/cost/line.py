@@ -80,7 +80,7 @@ def make_optional_line(
 ) -> BillLine:
     """Return the line for an item with a monthly price, or a hint if the price table lacks it."""
     if sampler.has_price(item, region):
-        return make_monthly_line(name, item, count, sampler, region, unit)
+        return make_monthly_line(name, item, count, sampler, region, unit=unit)
     return make_unpriced_line(name, count, unit, f"add {item} to {USER_PRICES_LABEL}", sampler)
 
 

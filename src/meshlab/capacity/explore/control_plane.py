@@ -121,7 +121,7 @@ def load_backbones() -> tuple[Backbone, ...]:
         low, mid, high = (float(row[key]) / 1000 / 2 for key in ("low", "mid", "high"))
         latency = Distribution.triangular(low, mid, high, source=row["source"])
         failures, repair_s = float(row["fails-per-year"]), float(row["repair-minutes"]) * 60
-        backbones.append(Backbone(row["a"], row["b"], latency, failures, repair_s, row["source"]))
+        backbones.append(Backbone(row["a"], row["b"], latency, failures, repair_s, source=row["source"]))
     return tuple(backbones)
 
 

@@ -408,8 +408,19 @@ def size_pools(
         _advise_on_requests(pools[pool.name], demand.design, request_changes, sampler)
         for pool in headroom.pools
     )
-    sizing = Sizing(headroom, demand.day, end, domains, options, uncovered, ordered_pools, demand=demand)
-    return replace(sizing, stages=tuple(stages), request_changes=request_changes, blockers=chain_fix.blockers)
+    return Sizing(
+        headroom,
+        demand.day,
+        end,
+        domains,
+        options,
+        uncovered=uncovered,
+        pools=ordered_pools,
+        demand=demand,
+        stages=tuple(stages),
+        request_changes=request_changes,
+        blockers=chain_fix.blockers,
+    )
 
 
 def _size_dedicated_workers(demand: ClusterDemand, end: date) -> tuple[tuple[Workload, Machine], ...]:

@@ -91,7 +91,7 @@ def search_variants(
     preparation(0, 1, "generating the designs")
     candidates = generate_designs(topology, plan.choices, explicit=bool(stated), fixes=sizing.options)
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, measurer.seed, topology=topology)
-    variant_scorer = _VariantScorer(topology, scorer, measurer, limits, sizing, sampler)
+    variant_scorer = _VariantScorer(topology, scorer, measurer, limits, sizing, sampler=sampler)
     varies_voters = "voters" in plan.choices
     steps = StepCounter(len(candidates), progress)
     designs: dict[str, ScoredDesign] = {}
@@ -120,7 +120,7 @@ def search_variants(
         ignored_limits=ignored,
         refinement=refined.refinement,
     )
-    return _conclude(variants, chosen, designs[refined.name], scorer, limits, measurer.seed)
+    return _conclude(variants, chosen, designs[refined.name], scorer, limits, seed=measurer.seed)
 
 
 def _require_connected_machines(topology: Topology) -> None:

@@ -114,7 +114,7 @@ class ClusterDemand:
         never_lost = {node.name for node, pool in standby.items() if zone_counts[pool] > 1}
         variant = replace(self.topology, components=(*self.topology.components, *standby))
         pools = self.pool_by_machine | {node.name: pool for node, pool in standby.items()}
-        return CapacityCheck(self, variant, CompiledCluster(variant), pools, domains, never_lost)
+        return CapacityCheck(self, variant, CompiledCluster(variant), pools, domains, never_lost=never_lost)
 
     def check_variant(
         self, variant: Topology, domains: Sequence[str], new_machine_pools: Mapping[str, str] | None = None

@@ -72,7 +72,8 @@ class EndDateSearch:
         earliest = self.find_first_day(pool, bases, _FAST_GROWTH, 0, median - 1)
         self._steps.begin(f"N+1 of {pool}, slow growth")
         latest = self.find_first_day(pool, bases, _SLOW_GROWTH, median, self._last_day)
-        return EndDays(by_basis, median, median if earliest is None else earliest, latest, basis, shortfall)
+        earliest = median if earliest is None else earliest
+        return EndDays(by_basis, median, earliest, latest, basis=basis, shortfall=shortfall)
 
     def find_first_day(
         self, pool: str, bases: Sequence[str], quantile: float, first: int, last: int

@@ -315,7 +315,7 @@ def iter_present_shortages(topology: Topology, day: date, since: date) -> Iterat
 
     for load in list_loads(topology, place(topology).count_pods()):
         if load.is_short and not (load.disk and load.is_assumed):
-            yield build(load.subject, load.resource, load.high, load.needed, load.unit, load.users)
+            yield build(load.subject, load.resource, load.high, load.needed, load.unit, users=load.users)
     chains = [workload for workload in topology.workloads if workload.is_blockchain]
     has_local_volumes = any(workload.local_storage() for workload in topology.all_workloads)
     for fit in fits(topology, day) if chains or has_local_volumes else ():

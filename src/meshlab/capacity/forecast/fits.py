@@ -317,7 +317,10 @@ def _check_cpu_or_memory(
     if unsized_workloads:
         missing_input = f"{resource} used by {first_few(unsized_workloads, 6)}; set `{resource}` in the spec"
     used = max(total_fit.used, minimum) if available < minimum else total_fit.used
-    return Fit(machine.name, resource, used, available, "; ".join(reasons), missing_input, "; ".join(advice))
+    reason = "; ".join(reasons)
+    return Fit(
+        machine.name, resource, used, available, reason, unknown=missing_input, advice="; ".join(advice)
+    )
 
 
 def _compare_with_capacity(

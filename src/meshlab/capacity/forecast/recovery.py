@@ -70,7 +70,9 @@ def recoveries(
             strategy = "replay" if np.mean(replay_s <= resync_s) >= 0.5 else "snapshot"
             seconds = Estimate.from_samples(fastest_s, method=method)
             after, never = f"an outage of {outage / HOUR_S:g} h", float(np.mean(net_rate <= 0))
-            results.append(Recovery(workload.name, after, seconds, strategy, never, speeds.catch_up.source))
+            results.append(
+                Recovery(workload.name, after, seconds, strategy, never, source=speeds.catch_up.source)
+            )
         seconds = Estimate.from_samples(disk_swap_s + resync_s, method=method)
         source = f"{effective_parameters['disk.replace'].source}; {speeds.resync.client.source}"
         results.append(Recovery(workload.name, "a lost disk", seconds, "snapshot", never=0.0, source=source))

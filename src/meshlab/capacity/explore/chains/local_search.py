@@ -197,7 +197,7 @@ class LocalSearch:
         moving_usd = estimate_moving_usd(self._today, design, day, self.scorer.last_day, self._sampler)
         if today and not (self.scorer.has_limits or self.options.keeps_data(layout)):
             moving_usd += _DATA_RISK * today.usd
-        return Trial(layout, usd, moving_usd, score, self.options.count_changes(layout), shortfall)
+        return Trial(layout, usd, moving_usd, score, self.options.count_changes(layout), shortfall=shortfall)
 
     def _build(self, layout: Layout) -> Topology:
         """Return the cluster with a layout, and without the other chains."""

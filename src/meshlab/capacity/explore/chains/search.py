@@ -98,7 +98,8 @@ def search_chains(
     today = scorer.score(CURRENT_DESIGN_NAME, topology, (), sampler)
     if math.isnan(today.failed_fraction):
         return None
-    return _Search(today, scorer, limits, seed, scheduler, StepCounter(2 * len(chains) + 3, progress)).run()
+    steps = StepCounter(2 * len(chains) + 3, progress)
+    return _Search(today, scorer, limits, seed=seed, scheduler=scheduler, steps=steps).run()
 
 
 @dataclass(frozen=True)
