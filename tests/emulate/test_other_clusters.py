@@ -157,7 +157,7 @@ def test_two_clusters_come_up_side_by_side(tmp_path: Path, monkeypatch: pytest.M
             target = embedded.start(cluster, mode=mode)
             run = start(plan_bringup(cluster, target), cluster, target)
             assert run.wait() is Outcome.DONE, run.text
-            assert run.results()["verify/claims"]["holds"]
+            assert run.results()["verify/claims"].to_stored()["holds"]
     finally:
         stopped = [embedded.stop(cluster) for cluster in clusters.values()]
     assert stopped == [True, True]

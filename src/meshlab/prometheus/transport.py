@@ -28,7 +28,7 @@ class PrometheusError(LiveError):
         self.status = status
 
     @property
-    def silent(self) -> bool:
+    def unresponsive(self) -> bool:
         """Whether the server did not respond, as opposed to refusing the query."""
         return not self.status
 

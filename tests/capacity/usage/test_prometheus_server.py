@@ -182,7 +182,7 @@ def test_error_response_differs_from_no_response(status):
         pytest.raises(PrometheusError) as error,
     ):
         Prometheus(url).query_range("up{", 0, 1, 1)
-    assert error.value.silent == (status == 0)
+    assert error.value.unresponsive == (status == 0)
     assert ("parse error" in str(error.value)) == (status == 400)
 
 

@@ -105,7 +105,8 @@ _CASES: dict[str, tuple[Callable[[Any], str], str, str]] = {
 @pytest.fixture(scope="module")
 def bare_endpoint(loop: BackgroundLoop, moto: MotoBackend) -> Iterator[str]:
     """A TCP endpoint for plain moto, which accepts any credentials."""
-    proxy = UnixSocketProxy(server=moto.socket)
+    proxy = UnixSocketProxy()
+    proxy.server = moto.socket
 
     async def start() -> int:
         return proxy.start("127.0.0.1", 0)

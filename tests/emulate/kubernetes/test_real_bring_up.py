@@ -51,7 +51,7 @@ def test_reference_cluster_comes_up_with_real_managers(
 ) -> None:
     run = start(plan_bringup(relocated_topology, embedded), relocated_topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    claims = run.results()["verify/claims"]["claims"]
+    claims = run.results()["verify/claims"].to_stored()["claims"]
     assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
     status = lifecycle.status(embedded.directory)
     assert status["controller_manager"].startswith(MANAGER) and status["scheduler"].startswith(SCHEDULER)
