@@ -19,7 +19,13 @@ from meshlab.base.folders import add_files, recover_folder, replace_file, write_
 from meshlab.base.folders.generated import INDEX_FILE
 from meshlab.base.folders.staging import WORK_PREFIX
 from meshlab.model import InputError
-from support.interrupted_writes import check_interrupted_writes, count_writes, interrupt, read_tree
+from support.interrupted_writes import (
+    check_interrupted_writes,
+    count_writes,
+    interrupt,
+    read_tree,
+    run_in_new_process,
+)
 
 FIRST = {"a.yaml": "a: 1\n" * 20, "old/b.yaml": "b: 1\n" * 20, "z.yaml": "z: 1\n" * 20}
 SECOND = {"a.yaml": "a: 2\n" * 20, "new/c.yaml": "c: 2\n" * 20, "z.yaml": "z: 2\n" * 20}
@@ -52,10 +58,14 @@ def kill_between_renames(folder: Path) -> None:
     assert (folder / "z.yaml").read_text() == FIRST["z.yaml"]
 
 
-def test_no_interruption_loses_anything(folder: Path) -> None:
+def interrupt_each_write(folder: Path) -> None:
     (folder / "z.yaml").write_text("edited")
     assert check_interrupted_writes(lambda: write_folder(folder, SECOND, overwrite=True), folder) > 20
     assert (folder / "z.yaml.bak").read_text() == "edited"
+
+
+def test_no_interruption_loses_anything(folder: Path) -> None:
+    run_in_new_process(interrupt_each_write, folder)
 
 
 def test_no_interruption_cuts_a_single_file(folder: Path) -> None:
@@ -67,7 +77,7 @@ def test_the_harness_catches_a_plain_write(folder: Path) -> None:
         check_interrupted_writes(lambda: (folder / "mine.txt").write_text("new\n" * 20), folder)
 
 
-def test_an_interrupted_recovery_can_be_repeated(folder: Path) -> None:
+def interrupt_each_recovery(folder: Path) -> None:
     before = read_tree(folder)
     kill_between_renames(folder)
     for write in range(count_writes(lambda: recover_folder(folder), folder)):
@@ -76,6 +86,10 @@ def test_an_interrupted_recovery_can_be_repeated(folder: Path) -> None:
         recover_folder(folder)
         assert {name: data for name, data in read_tree(folder).items() if WORK_PREFIX not in name} == before
         write_folder(folder, FIRST)
+
+
+def test_an_interrupted_recovery_can_be_repeated(folder: Path) -> None:
+    run_in_new_process(interrupt_each_recovery, folder)
 
 
 def test_recovery_keeps_an_edit_made_after_the_kill(folder: Path) -> None:

@@ -12,6 +12,7 @@ import random
 import resource
 import shutil
 import signal
+import subprocess
 import sys
 import traceback
 import warnings
@@ -88,6 +89,14 @@ def check_interrupted_writes(
             command()
             assert read_tree(folder) == after, f"{place}: the second run differs"
     return count
+
+
+def run_in_new_process(check: Callable[[Path], None], folder: Path) -> None:
+    """Call a module's function in a new interpreter, which forks several times faster than a pytest worker."""
+    call = f"{check.__name__}(Path(sys.argv[1]))"
+    program = f"import sys; from pathlib import Path; from {check.__module__} import {check.__name__}; {call}"
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    subprocess.run([sys.executable, "-c", program, folder], env=environment, check=True)
 
 
 def count_writes(command: Command, folder: Path) -> int:
