@@ -62,6 +62,12 @@ def answer(request):
     return request.param, QUESTIONS[request.param](OUTDATED)
 
 
+@pytest.fixture(scope="module")
+def markup(answer):
+    _, result = answer
+    return result._repr_html_()
+
+
 def list_subclasses(base):
     return [found for child in base.__subclasses__() for found in (child, *list_subclasses(child))]
 
@@ -77,9 +83,8 @@ def test_every_result_class_has_a_public_method_for_its_table():
         ), cls
 
 
-def test_the_display_names_a_frame_with_the_same_rows(answer):
+def test_the_display_names_a_frame_with_the_same_rows(answer, markup):
     question, result = answer
-    markup = result._repr_html_()
     [method] = re.findall(r"<small>.*? \.(\w+)\(\)</small>", markup)
     frame, shown = getattr(result, method)(), result._display_frame()
     rows = result._split_rows()
@@ -99,15 +104,15 @@ def test_a_displayed_result_can_be_pickled(answer):
     assert str(pickle.loads(pickle.dumps(result))) == text
 
 
-def test_no_display_shows_a_backtick_or_an_exponent(answer):
+def test_no_display_shows_a_backtick_or_an_exponent(answer, markup):
     _, result = answer
-    text = re.sub("<[^>]+>", " ", result._repr_html_())
+    text = re.sub("<[^>]+>", " ", markup)
     assert "`" not in text and not re.search(r"\de[-+]\d", text + repr(result))
 
 
-def test_every_warning_is_outside_the_folds(answer):
+def test_every_warning_is_outside_the_folds(answer, markup):
     _, result = answer
-    shown = re.sub("<details>.*?</details>", "", result._repr_html_(), flags=re.DOTALL)
+    shown = re.sub("<details>.*?</details>", "", markup, flags=re.DOTALL)
     text = html.unescape(re.sub("<[^>]+>", "", shown))
     warnings = [note for note in result.notes if isinstance(note, WarningNote)]
     assert [note for note in warnings if note.replace("`", "")[:40] not in text] == []

@@ -43,7 +43,7 @@ def summarize_export(release: str, design: str) -> dict[str, Any]:
     for path, text in files.items():
         if not path.endswith(".yaml"):
             continue
-        for item in yaml.safe_load_all(text):
+        for item in yaml.load_all(text, yaml.CSafeLoader):
             if isinstance(item, dict) and (kind := item.get("kind")) in KEPT_FIELDS:
                 # A Talos document has no metadata, and belongs to the machine that its file names.
                 metadata = item.get("metadata", {"namespace": Path(path).stem, "name": item.get("name")})

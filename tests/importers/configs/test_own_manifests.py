@@ -55,11 +55,11 @@ def draw_design(rng):
 def export_objects(design, folder):
     files = export_files(design, make_fast_target(folder), "omni")
     (folder / OMNI_TEMPLATE_FILE).write_text(files[OMNI_TEMPLATE_FILE])
-    return list(yaml.safe_load_all(files[KUBERNETES_FILE]))
+    return list(yaml.load_all(files[KUBERNETES_FILE], yaml.CSafeLoader))
 
 
 def import_objects(objects, folder, *other_files):
-    (folder / KUBERNETES_FILE).write_text(yaml.safe_dump_all(objects))
+    (folder / KUBERNETES_FILE).write_text(yaml.dump_all(objects, Dumper=yaml.CSafeDumper))
     return parse(dump(import_design(*other_files, folder / KUBERNETES_FILE).topology))
 
 

@@ -13,7 +13,7 @@ from meshlab.live.omni import template
 from meshlab.model import InputError
 from meshlab.provision.export.change import RefusedChange
 from meshlab.provision.state.approval import NotApproved
-from support.chain_designs import EXPOSED
+from support.chain_designs import EXPOSED, build_pair
 from support.exports import export, read_files, read_objects, unpack_released, with_versions
 
 SECRET = "hunter2SECRET"
@@ -83,6 +83,12 @@ def archive():
     return meshlab.load("hardened").update("ethereum", mode="archive")
 
 
+@pytest.fixture(scope="module")
+def pair():
+    """The archive without the other chains, which exports in half the time."""
+    return build_pair().update("ethereum", mode="archive")
+
+
 def export_with_consent(cluster, folder, *options):
     """Follow the advice of a first attempt. Return the names that it asks for, and the erased data."""
     before = read_files(folder)
@@ -143,45 +149,45 @@ def test_export_and_check_agree_on_each_edit(tmp_path, archive, name):
     ("name", "reason"),
     [("less history", "last copy"), ("pod network", "networks.pods"), ("one Vault voter", "no quorum")],
 )
-def test_an_unsafe_edit_is_refused(tmp_path, archive, name, reason):
-    export(archive, folder := tmp_path / "out")
+def test_an_unsafe_edit_is_refused(tmp_path, pair, name, reason):
+    export(pair, folder := tmp_path / "out")
     with pytest.raises(RefusedChange, match=reason):
-        export(EDITS[name](archive), folder)
+        export(EDITS[name](pair), folder)
 
 
-def test_pruning_needs_consent_once(tmp_path, archive):
-    export(archive, folder := tmp_path / "out")
-    pruned = EDITS["less history, accepted"](archive)
+def test_pruning_needs_consent_once(tmp_path, pair):
+    export(pair, folder := tmp_path / "out")
+    pruned = EDITS["less history, accepted"](pair)
     names, _ = export_with_consent(pruned, folder)
     assert set(names) == {"chains/data-ethereum-0-0", "chains/data-ethereum-1-0", "ethereum:last-copy"}
     assert export_with_consent(pruned, folder) == ([], [])
 
 
-def test_the_base_keeps_the_content_that_its_files_had(tmp_path, archive):
+def test_the_base_keeps_the_content_that_its_files_had(tmp_path, pair):
     """The spec does not change here, and its folder is gone."""
     (project := tmp_path / "project").mkdir()
     (config := project / "geth.toml").write_text("[Eth]\nStateHistory = 0\n")
     settings = {"files": [str(config)], "args": {"--config": "/config/geth.toml", "--history.state": False}}
-    cluster = archive.update("ethereum", **settings)
+    cluster = pair.update("ethereum", **settings)
     export(cluster, folder := tmp_path / "out")
     export(cluster, folder)
     config.write_text("[Eth]\nStateHistory = 1000\n")
     with pytest.raises(RefusedChange, match="last copy"):
         export(cluster, folder)
     shutil.rmtree(project)
-    assert export_with_consent(archive, folder) == ([], [])
+    assert export_with_consent(pair, folder) == ([], [])
 
 
-def test_a_machine_without_a_replica_leaves_only_with_consent(tmp_path, archive):
-    export(archive.add_machine("spare", like="worker-2"), folder := tmp_path / "out")
-    assert export_with_consent(archive, folder)[0] == ["spare:unlisted-data"]
+def test_a_machine_without_a_replica_leaves_only_with_consent(tmp_path, pair):
+    export(pair.add_machine("spare", like="worker-2"), folder := tmp_path / "out")
+    assert export_with_consent(pair, folder)[0] == ["spare:unlisted-data"]
 
 
-def test_another_disk_passphrase_is_refused_although_the_folder_has_none(tmp_path, archive):
+def test_another_disk_passphrase_is_refused_although_the_folder_has_none(tmp_path, pair):
     def encrypt(passphrase, **settings):
         volume = {"provider": "luks2", "keys": [{"slot": 0, "static": {"passphrase": passphrase}}]}
         return with_keys(
-            archive, patches=[{"machine": {"systemDiskEncryption": {"ephemeral": volume}, **settings}}]
+            pair, patches=[{"machine": {"systemDiskEncryption": {"ephemeral": volume}, **settings}}]
         )
 
     export(encrypt(SECRET), folder := tmp_path / "out")
@@ -191,14 +197,14 @@ def test_another_disk_passphrase_is_refused_although_the_folder_has_none(tmp_pat
         export(encrypt("another", sysctls={"vm.swappiness": "1"}), folder)
 
 
-def test_an_export_that_was_never_applied_can_be_taken_back(tmp_path, archive):
-    archive.save(running := tmp_path / "running.yaml")
-    export(archive, folder := tmp_path / "out")
+def test_an_export_that_was_never_applied_can_be_taken_back(tmp_path, pair):
+    pair.save(running := tmp_path / "running.yaml")
+    export(pair, folder := tmp_path / "out")
     before = read_objects(folder)
-    export(archive.update("vault-server", image="hashicorp/vault:2.99.0"), folder)
+    export(pair.update("vault-server", image="hashicorp/vault:2.99.0"), folder)
     with pytest.raises(RefusedChange, match="--against"):
-        export(archive, folder)
-    export(archive, folder, "--against", running)
+        export(pair, folder)
+    export(pair, folder, "--against", running)
     assert read_objects(folder) == before
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 from functools import cache
 
@@ -13,6 +14,7 @@ from meshlab.live.target import Target
 from meshlab.provision.export.files import ExportContent, build_export
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.chains.running import parse_chains
+from support.chain_designs import build_pair
 from support.exports import read_objects, write_export
 
 ALL = ("ethereum", "canary", "sepolia", "archive")
@@ -26,7 +28,7 @@ esac
 
 
 def build_design(names):
-    cluster = meshlab.load("hardened")
+    cluster = build_pair()
     others = {"canary": {}, "sepolia": {"chain_network": "sepolia"}, "archive": {"mode": "archive"}}
     for number, (name, settings) in enumerate(others.items(), 7):
         cluster = cluster.add_machine(machine := f"worker-{number}", like="worker-2")
@@ -69,7 +71,7 @@ def test_the_last_workload_keeps_its_name():
 
 
 def test_a_service_keeps_its_pods_when_their_mode_changes():
-    archive = meshlab.load("hardened").update("ethereum", mode="archive")
+    archive = build_pair().update("ethereum", mode="archive")
     earlier = build_export(archive.topology, Target.live())
     later = build_export(archive.update("ethereum", mode="full").topology, Target.live(), earlier=earlier)
     selectors = [parse_chains(item.objects).get_selector("ethereum") for item in (earlier, later)]
@@ -77,7 +79,7 @@ def test_a_service_keeps_its_pods_when_their_mode_changes():
 
 
 def test_a_workload_cannot_leave_a_service_that_it_shares():
-    pair = meshlab.load("hardened").update("ethereum", mode="archive", machines=["worker-2"])
+    pair = build_pair().update("ethereum", mode="archive", machines=["worker-2"])
     pair = pair.add_workload("canary", like="ethereum", machines=["worker-5"])
     earlier = build_export(pair.topology, Target.live())
     with pytest.raises(CannotPlan, match="Service ethereum would select none"):
@@ -96,17 +98,13 @@ def test_prepare_refuses_a_cluster_that_runs_an_export_of_another_folder(tmp_pat
 
     (tmp_path / "kubectl").write_text(KUBECTL)
     (tmp_path / "kubectl").chmod(0o755)
-    first = meshlab.load("hardened").update("hardened", monitoring=None)  # This kubectl has no certificate.
+    first = build_pair().update("hardened", monitoring=None)  # This kubectl has no certificate.
     second = first.update("ethereum", image="ethereum/client-go:v1.17.99")
     running, same, other, stated = (tmp_path / name for name in ("running", "same", "other", "stated"))
-    for folder, cluster in [
-        (running, first),
-        (same, first),
-        (same, second),
-        (other, second),
-        (other, second),
-    ]:
-        write_export(cluster.topology, None, folder)
+    write_export(first.topology, None, running)
+    shutil.copytree(running, same)
+    for folder in (same, other, other):
+        write_export(second.topology, None, folder)
     write_export(second.topology, None, stated, base=first.topology)
 
     assert [prepare(folder, running) for folder in (running, same, stated, other)] == [0, 0, 0, 1]

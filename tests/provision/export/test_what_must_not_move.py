@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 
 import pytest
 
@@ -72,10 +73,16 @@ def test_the_name_of_a_removed_replica_goes_to_no_other_machine(tmp_path):
     assert "data-ethereum-0-0" not in list_claims(folder).values()
 
 
+@pytest.fixture(scope="module")
+def exported_starter(tmp_path_factory):
+    export(meshlab.starter(), folder := tmp_path_factory.mktemp("starter") / "out")
+    return folder
+
+
 @pytest.mark.parametrize("name", ["kubernetes.yaml", ".meshlab-base/record.json", ".meshlab-base/spec.yaml"])
 @pytest.mark.parametrize("text", ["", "kind: [", "[1]"])
-def test_an_unreadable_earlier_export_is_not_overwritten(tmp_path, name, text):
-    export(meshlab.starter(), folder := tmp_path / "out")
+def test_an_unreadable_earlier_export_is_not_overwritten(exported_starter, tmp_path, name, text):
+    folder = shutil.copytree(exported_starter, tmp_path / "out")
     (folder / name).write_text(text or "kind: StatefulSet")
     before = read_files(folder)
     with pytest.raises(InputError, match="restore it from Git"):
@@ -133,7 +140,7 @@ def test_an_upgrade_keeps_the_config_layout_that_omni_created_the_cluster_with(t
     def has_new_layout():
         return "KubeNetworkConfig" in (folder / "omni-template.yaml").read_text()
 
-    new = meshlab.load("hardened")
+    new = build_pair()
     export(with_versions(new, talos="v1.13.9"), folder := tmp_path / "out")
     for _ in range(2):
         export(new, folder)
