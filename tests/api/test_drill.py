@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
+import pytest
+
 import meshlab
 from fakes.fake_operations import make_fast_target
 from fakes.probe_samples import END_S, FAULT_START_S, record_with_overrides, write_recording
@@ -57,6 +59,7 @@ def test_a_drill_states_its_fault_and_its_end_is_no_recovery(tmp_path, monkeypat
     )
 
 
+@pytest.mark.usefixtures("few_replicates")
 def test_each_fault_of_a_drill_can_be_stated():
     cluster = meshlab.reference()
     incident = meshlab.load_incident([], cluster).with_period("2026-12-14 09:00", "2026-12-14 09:02")

@@ -25,6 +25,8 @@ from meshlab.incident.pipeline import analyse_files, analyse_recording, load_sum
 from meshlab.incident.serialization import to_json
 from meshlab.model import InputError
 
+pytestmark = pytest.mark.usefixtures("without_figures")
+
 WRITTEN = "The audit policy was invalid"
 REFERENCE = "kube-apiserver-master-1.log:2"
 

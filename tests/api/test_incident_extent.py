@@ -9,6 +9,8 @@ import pytest
 
 import meshlab
 
+pytestmark = pytest.mark.usefixtures("few_replicates", "without_figures")
+
 START = datetime(2026, 12, 14, 9, tzinfo=UTC).timestamp()
 MINUTES = range(-5, 126)
 NAMES = [f'haproxy_frontend_http_responses_total{{proxy="solana",code="{code}"}}' for code in ("2xx", "5xx")]

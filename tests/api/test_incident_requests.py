@@ -20,6 +20,8 @@ from meshlab.model import InputError, State, Workload
 from support.chain_designs import add_replica
 from support.hosted import LARGE, add_candidate, build_hosted_cluster
 
+pytestmark = pytest.mark.usefixtures("few_replicates", "without_figures")
+
 START = datetime(2026, 12, 14, 9, tzinfo=UTC).timestamp()
 MINUTES = range(-5, 126)
 PERIOD = "period: [2026-12-14 09:00, 2026-12-14 11:00]\n"
@@ -225,7 +227,8 @@ def test_load_that_the_counters_do_not_show_is_no_match(load):
     assert list(verdicts) == ["unexplained"]
 
 
-def test_replay_gives_the_figures_of_simulate_and_plots_both_sides(load, cluster):
+def test_replay_gives_the_figures_of_simulate_and_plots_both_sides(load, cluster, monkeypatch):
+    monkeypatch.undo()  # Both have the same default number of replicates.
     incident = load(COUNTERS).with_faults([ERRORS, {"at": "09:10", "fail": "worker-2", "for": "5m"}])
     row = incident.replay().to_frame().loc["ethereum"]
     simulated = cluster.simulate(incident.scenario).to_frame().loc["ethereum"]

@@ -11,6 +11,8 @@ import pytest
 import meshlab
 from support.chain_designs import add_replica
 
+pytestmark = pytest.mark.usefixtures("few_replicates", "without_figures")
+
 START = datetime(2026, 12, 14, 9, tzinfo=UTC).timestamp()
 HAPROXY = "haproxy_frontend_http_responses_total"
 BOTH_REPLICAS = [

@@ -204,6 +204,7 @@ def test_check_accepts_an_offer_without_endurance_but_not_its_removal(rented: me
 
 
 @pytest.mark.parametrize(("budget", "mark"), [(9000, "▲ another"), (100, "✖ none")])
+@pytest.mark.usefixtures("without_figures")
 def test_a_plan_opens_with_the_move_that_its_search_recommends(budget, mark, tmp_path: Path) -> None:
     cluster = meshlab.reference()
     search = cluster.explore(horizon="12mo", budget=budget, spare_workers=[0, 1], samples=100)
@@ -213,6 +214,7 @@ def test_a_plan_opens_with_the_move_that_its_search_recommends(budget, mark, tmp
     assert find_numbers(" ".join(parse_page(report.files[0].read_text()).unlinked_text)) == []
 
 
+@pytest.mark.usefixtures("without_figures")
 def test_the_page_of_a_chosen_design_says_what_it_can_promise(rented, tmp_path: Path) -> None:
     today = rented.update(rented.name, users=[{"name": "home", "share": "100%", "latency": {"dc-1": "5ms"}}])
     report, _ = write_page(today, replace_both_servers(today), tmp_path)

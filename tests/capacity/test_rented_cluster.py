@@ -31,6 +31,7 @@ def test_a_slow_link_between_sites_needs_no_order(rented):
     assert not [note for note in slow.capacity().notes if "uplink" in note]
 
 
+@pytest.mark.usefixtures("without_figures")
 def test_the_plan_of_a_rented_cluster_buys_nothing_and_opens_with_failed_requests(rented, tmp_path):
     report = rented.remove("worker-5").report(tmp_path / "plan.md", samples=200)
     page = (tmp_path / "plan.md").read_text()

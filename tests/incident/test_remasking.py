@@ -19,8 +19,9 @@ from meshlab.incident.collect.observe import samples
 from meshlab.incident.pipeline import analyse_files, analyse_recording
 from meshlab.incident.remasking import mask_again
 from meshlab.incident.store.chats import ChatExports
-from meshlab.views.plots import report_figures
 from support.interrupted_writes import read_tree
+
+pytestmark = pytest.mark.usefixtures("without_figures")
 
 SECRET = "made-up-4f9Kq2"
 URL = f"https://admin:{SECRET}@example.com/"
@@ -74,9 +75,8 @@ def list_leaks(folder: Path) -> list[str]:
 
 
 def test_commands_show_no_secret_and_change_nothing(
-    night: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    night: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(report_figures, "render_report_figures", lambda _: {report_figures.OVERVIEW: b"slow"})
     before = read_tree(night)
     (tmp_path / "out").mkdir()
     for command in (["triage"], ["incident", "events"], ["incident", "cause"], ["incident", "explain"]):
