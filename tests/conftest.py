@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import gc
 import os
-import re
 import signal
 import sys
 from collections.abc import Iterator
@@ -61,7 +60,6 @@ sys.modules.setdefault("rfc3987_syntax", None)
 
 ROOT = Path(__file__).parent
 SLOW = set((ROOT / "slow.txt").read_text().splitlines())
-MODULE_MARKS = re.compile(r"^pytestmark = .*(?:\n    .*)*", re.MULTILINE)
 LONGEST_FIRST = (
     "cluster/test_chain_changes.py",
     "cluster/test_run_from_export.py",
@@ -176,23 +174,12 @@ def is_background(path: Path) -> bool:
     return file.startswith(BACKGROUND) and not file.startswith(NOT_BACKGROUND)
 
 
-def read_module_marks(path: Path) -> set[str]:
-    """Return the names of the marks that a file gives to all its tests, without importing it."""
-    assignment = MODULE_MARKS.search(path.read_text(encoding="utf-8"))
-    marks = set(re.findall(r"pytest\.mark\.(\w+)", assignment[0])) if assignment else set()
-    if get_relative_name(path) in SLOW:
-        marks.add("long")
-    return marks
-
-
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Do not import the files that `-m` deselects as a whole. Each worker would spend ten seconds on them."""
     expression = config.option.markexpr
     if " or " in expression or not collection_path.match("test_*.py"):
         return None
     terms = set(expression.split(" and "))
-    if any(f"not {mark}" in terms for mark in read_module_marks(collection_path)):
-        return True
     if "embedded" in terms:
         return "mark.embedded" not in collection_path.read_text(encoding="utf-8") or None
     excluding_terms = {"not background", "not embedded"} if is_background(collection_path) else {"background"}

@@ -54,7 +54,6 @@ def test_listed_files_and_functions_are_long(pytester: pytest.Pytester) -> None:
         def test_slow_start(): pass
     """
     pytester.makepyfile(test_whole=source, test_part=source)
-    pytester.makepyfile(test_marked="import pytest\npytestmark = [\n    pytest.mark.long,\n]\nimport missing")
     result = pytester.runpytest_subprocess("-v", "-n", "2", "-m", "not long")
     result.assert_outcomes(passed=1)
     result.stdout.fnmatch_lines(["*PASSED test_part.py::test_slow_start*"])
