@@ -28,6 +28,7 @@ from meshlab.model import CheckFailed, InputError, LiveError, State
 from meshlab.model.spec import data_file, reference
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import executor, runner, stops
@@ -250,7 +251,7 @@ def test_in_process_run_resumes_only_with_bound_clients(
     monkeypatch.setattr(
         fake_operations.NamedOperation,
         "perform",
-        lambda _, context: used.append(context.target.clients) or {},
+        lambda _, context: used.append(context.target.clients) or Result(),
     )
     monkeypatch.setattr(os, "kill", lambda *_: pytest.fail("a signal was sent"))
     plan = plan_factory("a", "b", "c")
