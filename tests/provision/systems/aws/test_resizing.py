@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.live.aws import compute
 from meshlab.model import Disk
 from meshlab.provision import planner
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.guard.guard import Guard
+from meshlab.provision.maintenance import resize
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -62,8 +62,8 @@ def plan_resize(target, monkeypatch):
         monkeypatch.setattr(planner, "can_reach_aws", lambda _: False)
         monkeypatch.setattr(planner, "read_completed_steps", lambda _: frozenset({CLUSTER_RUNS_STEP_ID}))
         monkeypatch.setattr(ObservedState, "drain_blockers", {})
-        monkeypatch.setattr(compute, "get_architecture", lambda _, name: "arm64" if "g." in name else "amd64")
-        monkeypatch.setattr(compute, "list_instance_store_sizes", lambda _, name: [10**12] * ("d." in name))
+        monkeypatch.setattr(resize, "get_architecture", lambda _, name: "arm64" if "g." in name else "amd64")
+        monkeypatch.setattr(resize, "list_instance_store_sizes", lambda _, name: [10**12] * ("d." in name))
         instances = [machine.name for machine in cluster.machines if machine.instance_type]
         resized = change_machines(cluster, instances, instance_type=NEW_TYPE)
         return plan_bringup(resized, replace(target, omni_endpoint="https://127.0.0.1:1"), mode)

@@ -168,7 +168,8 @@ def test_estimates_follow_the_size_and_the_age(server):
     def estimate_h(size, modified):
         state_size(server, size)
         server.headers["Last-Modified"] = f"{modified} 2026 08:00:00 GMT"
-        moved = plan_chains(cluster.update("tron", machines=["worker-2"]).topology, is_live=True)
+        on_new_machine = cluster.remove("ethereum").update("tron", machines=["worker-2"])
+        moved = plan_chains(on_new_machine.topology, is_live=True)
         return get_median_h(moved, WAIT), get_median_h(
             plan_resync(cluster, chains, MACHINE, is_live=True), HEAD
         )

@@ -138,7 +138,7 @@ def test_upgrade_is_serial_and_waits_for_blocked_drain(
                 and 'worker-1: upgrade failed: failed to drain node "worker-1"' in probe.reason
             )
             site.nodes.undrainable.clear()
-            assert (await run)["machines"] == 2
+            assert (await run).details["machines"] == 2
             assert site.worker.talos_version == "v1.13.10"
             assert site.nodes.calls[:4] == [
                 ("cordon", "master-1"),
@@ -412,9 +412,8 @@ def test_ca_rotation_is_requested_once_and_completes(
                 assert isinstance(await call(run_in_context, site, target, wait_operation.probe), Absent)
                 for _ in range(2):  # simulates a retry after a lost response
                     await call(run_in_context, site, target, request_operation.perform)
-                assert await call(run_in_context, site, target, wait_operation.perform) == {
-                    "request": request
-                }
+                result = await call(run_in_context, site, target, wait_operation.perform)
+                assert result.to_stored() == {"request": request}
                 (current_ca,) = {item.config.get_trusted_cas(part) for item in (site.master, site.worker)}
                 assert current_ca not in previous_cas and current_ca.count("BEGIN") == 1
                 previous_cas.append(current_ca)

@@ -114,7 +114,10 @@ def test_only_new_user_volumes_are_encrypted(tmp_path: Path) -> None:
             patch.setattr("meshlab.provision.systems.omni.volume_encryption._read_kms_endpoint", lambda _: "")
             _, worker = install(site)
         with_workload("tron")
-        assert site.run(site.plan_installation()) is Outcome.DONE, site.text
+        with pytest.MonkeyPatch.context() as patch:  # Only the volumes are installed, and no pod is deployed.
+            patch.setattr("meshlab.provision.systems.chains.steps._require_free_machines", lambda *_: None)
+            plan = site.plan_installation()
+        assert site.run(plan) is Outcome.DONE, site.text
         until(lambda: "tron" in read_encryption(), "the new volume")
 
         key = {"slot": 0, "kms": {"endpoint": site.omni.url}}

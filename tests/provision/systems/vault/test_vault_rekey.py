@@ -47,7 +47,7 @@ def ctx(on_vault: OperationContext) -> OperationContext:
     return on_vault
 
 
-def rekey(here: OperationContext, run: str, shares: str) -> dict[str, Any]:
+def rekey(here: OperationContext, run: str, shares: str):
     """Run the rekey step with a journal, as a runner does."""
     step = plan_rekey(reference(), here.target, shares)["vault/rekey"]
     with Lease(Workspace.ensure(here.target, here.cluster)) as journal:
@@ -103,7 +103,7 @@ def test_interrupted_rekey_keeps_keys_and_resumes(
     site.wait_for_voters(keys.get_current_keys(ctx.secret_store).root_token)
     restart_and_unseal(ctx, site)
 
-    assert rekey(ctx, moment, "2/4")["shares"] == 4
+    assert rekey(ctx, moment, "2/4").to_stored()["shares"] == 4
 
     assert ctx.secret_store.require(keys.INIT_REPLY) != stored
     assert keys.PENDING_KEYS not in ctx.secret_store
