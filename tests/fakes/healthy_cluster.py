@@ -330,6 +330,7 @@ def patch_aws(cluster: HealthyCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(AwsOperation, "find", find)
     monkeypatch.setattr(AwsPreflight, "check", lambda *_: Found(AccountResult(image="ami")))
     monkeypatch.setattr(compute, "get_instance", instance)
+    monkeypatch.setattr("meshlab.provision.systems.aws.instances.get_instance", instance)
     monkeypatch.setattr(LaunchTemplateStep, "find_differences", lambda *_: ())
 
 

@@ -348,7 +348,6 @@ class DesignComparison(Result):
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw what users lose with each design, its latency and its bill. On `ax`, draw only the first of these."""
-
         labels = [design.label for design in self._designs]
         series = list_plotted_series(self._designs, has_objective=self.objective is not None)
         return finish_plot(plot_design_bars(labels, series, ax), ax, self.title)

@@ -164,7 +164,6 @@ def starter() -> Cluster:
     >>> meshlab.starter().size_workers().status
     'ends'
     """
-
     return load(spec.data_file("starter.yaml")).with_inputs(usage=build_sample_usage(today()))
 
 

@@ -156,7 +156,6 @@ def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
     InputError
         The path has the wrong type, its parent is missing, permission is denied, or the disk is full.
     """
-
     if file is None:
         return
     with explain_write_errors(file):
@@ -275,7 +274,6 @@ def format_spec(topology: Topology, output: Path | None, sources: Iterable[Path]
 
 def write_spec(output: Path, text: str) -> None:
     """Write a spec. If the file has another text, keep a backup and say where."""
-
     with lock_folder(Path(os.path.realpath(output)).parent):
         backup = keep_backup(output, text.encode())
         write_output(output, text)

@@ -176,7 +176,6 @@ def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
 
 def _read_workloads(kubeconfig: Secret[str], router: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
     """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
-
     with connect(kubeconfig, dial=router.dial, endpoints=router.api_servers(control_plane)) as api:
         api.text("GET", "/version")  # one timeout instead of one for each kind
         return read_kubernetes(api, WORKLOAD_KINDS)
@@ -190,7 +189,6 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
     InputError
         The target already holds another cluster of that name, or one that meshlab created.
     """
-
     control_plane = [machine.address for machine in topology.control_plane]
     talosconfig = Talosconfig.issue(discovered.secrets, topology.name, endpoints=control_plane)
     with editing_state(target, topology.name), open_context(target, topology.name) as context:

@@ -89,7 +89,6 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def _describe_expired_facts(plan: Plan, topology: Topology) -> list[str]:
     """Repeat the review's warning, unless the spec accepts it. It is no part of the plan, whose hash has no date."""
-
     is_accepted = any(risk.rule == FACTS_EXPIRED for risk in topology.accepted_risks)
     if plan.purpose == "destroy" or is_accepted:
         return []
@@ -159,7 +158,6 @@ def _format_plan_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def _describe_ec2_omissions(topology: Topology) -> list[str]:
     """Name the disks and firewalls of the spec that EC2 instances do not get."""
-
     aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
     lines = [
         f"{machine.name}: {disk.name} will be a gp3 volume, but the spec and estimates assume {disk.medium}"

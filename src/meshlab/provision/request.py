@@ -272,7 +272,6 @@ class PlanRequest:
 
     def preview(self, topology: Topology, mode: Mode | None = None) -> Plan:
         """Return a plan that is not compared with any live system, and that cannot be applied."""
-
         with TemporaryDirectory(prefix="meshlab-preview-") as folder:
             # A real target gives real durations; with no clients, nothing can be contacted.
             target = Target("offline", Path(folder), mode=mode or "", clients=Clients())

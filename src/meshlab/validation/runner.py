@@ -145,7 +145,6 @@ def collect_versions(experiment: Experiment) -> dict[str, str]:
 
 def reduce_to_quantiles(host: HostMeasurements) -> HostMeasurements:
     """Reduce each host sample to evenly spaced quantiles, rounded to a microsecond."""
-
     grid = (np.arange(STORED_QUANTILES) + 0.5) / STORED_QUANTILES
     # Mesh experiments measure nothing on the host, so they have no status call latencies (`ask`).
     if not host.ask:

@@ -143,7 +143,6 @@ class Capacity(Result):
     @cached_property
     def _sizing(self) -> Sizing | None:
         """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
-
         headroom = self.headroom
         needs_fix = (
             self._demand.dated.workloads
@@ -155,7 +154,6 @@ class Capacity(Result):
         return self._size_pools() if self._needs_schedule or (needs_fix and is_small) else None
 
     def _size_pools(self) -> Sizing:
-
         with NotebookProgressBar("Sizing the workers") as bar:
             progress = self._progress or bar.update
             return size_pools(
@@ -179,7 +177,6 @@ class Capacity(Result):
 
     def schedule(self) -> pd.DataFrame:
         """Return the orders, as `Cluster.size_workers` does."""
-
         return build_order_frame(self._schedule or build_schedule(self._size_pools(), seed=self._seed))
 
     @property

@@ -196,7 +196,6 @@ class Sweep(Table):
 
     def _display_frame(self) -> pd.DataFrame:
         """The rows that differ between the values come first."""
-
         frame = self.to_frame()
         return frame.iloc[np.argsort(self._find_constant_rows(frame), kind="stable")]
 

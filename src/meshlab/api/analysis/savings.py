@@ -135,7 +135,6 @@ class Rightsizing(Table):
 
         A file that you wrote or edited is refused. With `overwrite`, it is replaced and gets a backup.
         """
-
         files = {}
         for patch in self.patches():
             stem = "_".join(

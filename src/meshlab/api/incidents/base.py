@@ -454,7 +454,6 @@ class AnalysedIncident(Result):
         return incident
 
     def _propose(self, faults: Iterable[dict[str, Any]]) -> EpisodeEdits:
-
         current = next((edit for edit in self._edits if edit.is_stated), self._editor.current)
         return propose_statement(
             current, assess_impact(self._stored_incident, self._summary).period, list(faults)

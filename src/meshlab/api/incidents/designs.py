@@ -144,7 +144,6 @@ class Counterfactuals(Table):
 
 
 def _to_cluster(topology: Topology) -> Design:
-
     return topology if isinstance(topology, meshlab.Cluster) else meshlab.load(topology)
 
 

@@ -303,7 +303,6 @@ class Incident(AnalysedIncident):
         MeshlabError
             No period was stated, and the evidence has no dates.
         """
-
         stated = next((edit for edit in self._edits if edit.is_stated), None)
         faults = [] if stated and stated.faults else self._propose_faults()
         if stated and not faults:

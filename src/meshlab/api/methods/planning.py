@@ -80,7 +80,6 @@ class PlanningMethods(Design):
         >>> round(cluster.cost(samples=200).to_frame().loc["Omni subscription", "usd_per_month"])
         100
         """
-
         history_s = arguments.parse_duration("history", history)
         with_tables = with_inputs(
             self, prices=prices, growth=growth, requirements=requirements, invoices=invoices
@@ -421,7 +420,6 @@ class PlanningMethods(Design):
         )
 
     def _adopt_design(self, design: Topology) -> Self:
-
         return self._with_topology(drop_unused_examples(design))
 
     def dimensions(self) -> dict[str, tuple[str, ...]]:

@@ -54,7 +54,6 @@ def flags_to_keywords(text: str) -> str:
     >>> flags_to_keywords("add --recover etcd or --leave-out")
     "add recover='etcd' or leave_out="
     """
-
     flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS))
     values = "|".join(value for choices in _CHOICES.values() for value in choices)
 

@@ -62,7 +62,6 @@ def install_command(extra: str) -> str:
     meshlab is not on a package index, so the command names the path or URL that it was installed from (PEP 610).
     If that is unknown or gone, the command lists the extra's packages instead.
     """
-
     try:
         distribution = metadata.distribution("meshlab")
     except metadata.PackageNotFoundError:
@@ -88,7 +87,6 @@ def find_remote_url() -> str:
 
 
 def _read_origin() -> dict[str, Any]:
-
     try:
         return dict(json.loads(metadata.distribution("meshlab").read_text("direct_url.json") or "{}"))
     except metadata.PackageNotFoundError:
@@ -129,7 +127,6 @@ def _find_extras_providing(module: str) -> list[str]:
 
 def _read_extras() -> dict[str, set[str]]:
     """Return the packages of each extra, including those of nested extras."""
-
     try:
         requirements = metadata.requires("meshlab") or []
     except metadata.PackageNotFoundError:

@@ -311,7 +311,6 @@ def estimate_exposure(
     lost with probability 1 - E[exp(-r T)]. Pairs of failures that only break quorum together are ignored,
     because they are of second order in r T. A test compares the result with a simulation of all failures.
     """
-
     if not durations:
         return None
     rng = np.random.Generator(np.random.Philox(key=[seed, len(durations)]))
@@ -330,6 +329,5 @@ def estimate_exposure(
 
 
 def _compute_loss_probability(rate: float, durations_s: NDArray[np.float64]) -> float:
-
     value = float(np.mean(-np.expm1(-rate * durations_s)))
     return value if math.isfinite(value) else 1.0

@@ -213,7 +213,6 @@ def _price_gp3_extras(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterato
 
 
 def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:
-
     item, boundary_label = {
         "zones": ("inter-az", "between zones"),
         "regions": ("inter-region", "between regions"),
@@ -230,7 +229,6 @@ def _price_nat_traffic(
     machines: Sequence[Machine], traffic_flows: tuple[Flow, ...], sampler: PriceSampler
 ) -> BillLine:
     """Price NAT gateway processing for the internet traffic of instances without a public address."""
-
     egress = [flow for flow in traffic_flows if flow.crosses == "internet"]
     private_fraction = sum(not machine.public_address for machine in machines) / len(machines)
     processed_gb = private_fraction * sum((flow.bytes for flow in egress), start=sampler.zeros()) / GB

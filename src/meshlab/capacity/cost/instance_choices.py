@@ -81,7 +81,6 @@ def _is_neighbour(candidate: InstanceType, current: InstanceType) -> bool:
 
 def estimate_instance_price(machine: Machine, topology: Topology, sampler: PriceSampler) -> float | None:
     """Return the median USD per month of a machine without its disks and addresses; None if it has no price."""
-
     region = get_price_region(machine, topology)
     if machine.monthly_cost is not None:
         return machine.monthly_cost

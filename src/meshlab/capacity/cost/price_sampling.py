@@ -101,7 +101,6 @@ class PriceSampler:
 
     def get_median_price(self, item: str, region: str = "") -> float:
         """Return the exact median of a price, which does not depend on the seed."""
-
         row = self._tables["price"][self._resolve_price_key(item, region)]
         return float(triangular_quantile(np.array(0.5), row.low, row.mid, row.high))
 
@@ -146,7 +145,6 @@ class PriceSampler:
         return "; ".join(dict.fromkeys(self._tables[table][name].source for name in names))
 
     def zeros(self) -> NDArray[np.float64]:
-
         return np.zeros(self.count)
 
     def _draw(self, table: str, name: str) -> NDArray[np.float64]:

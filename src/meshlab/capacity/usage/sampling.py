@@ -40,7 +40,6 @@ def sample_measurement(
     measurement: Measurement, sampler: GrowthSampler
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return Monte Carlo samples of a measurement's level and daily growth."""
-
     stream = f"{measurement.subject}/{measurement.resource}/{measurement.part}/{measurement.claim}".encode()
     scores = np.random.default_rng([sampler.seed, *stream]).standard_normal(sampler.count) / _Z_SCORE_95
     used, daily_growth = evaluate_trend(measurement.trend, sampler.day, scores)

@@ -299,7 +299,6 @@ def events(
 
 
 def _print_events(folder: Path, as_json: bool) -> None:
-
     from meshlab.incident.pipeline import read_incident
     from meshlab.incident.record import SAMPLES_FILE
     from meshlab.incident.store.events import iter_events

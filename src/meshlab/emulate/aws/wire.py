@@ -197,7 +197,6 @@ def _compile_routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
 
 def build_request(service: str, operation: str, params: Mapping[str, Any], region: str) -> AwsRequest:
     """Serialize a call as boto3 would, with a dummy signature that moto does not check."""
-
     from botocore.serialize import create_serializer
 
     model = service_model(service)

@@ -253,7 +253,6 @@ def build_definition(kind: ResourceType) -> Any:
 
 
 def render_definition_yaml(spec: Any) -> str:
-
     return yaml_text.dump(
         {
             "type": spec.resource_type,

@@ -310,7 +310,6 @@ def prefix_message(network: str) -> Any:
 
 def endpoint_message(endpoint: str) -> Any:
     """Return the ``common.NetIPPort`` message for ``ip:port``."""
-
     common: Any = common_pb2
     host, _, port = endpoint.rpartition(":")
     return common.NetIPPort(ip=ipaddress.ip_address(host.strip("[]")).packed, port=int(port))

@@ -36,7 +36,6 @@ def create_server_context(certificate: bytes, key: bytes, client_ca: bytes = b""
 
 def create_client_session(source_address: str | None, **options: Any) -> aiohttp.ClientSession:
     """Create an HTTP session that connects from a machine's loopback address, and ignores proxy settings."""
-
     connector = aiohttp.TCPConnector(
         local_addr=None if source_address is None else (source_address, 0),
         socket_factory=create_client_socket,

@@ -29,7 +29,6 @@ class TalosProxy:
 
     def build_services(self) -> list[tuple[Any, Any]]:
         """Return a descriptor and proxy for each Talos service, except the COSI state, which Omni serves itself."""
-
         return [
             (service, self._build_service(service, handler_class))
             for service, handler_class in SERVICE_HANDLERS

@@ -42,7 +42,6 @@ def _add_exe_suffix(name: str) -> str:
 
 
 def _package_dir(package: str) -> Path | None:
-
     spec = find_spec(package)
     if spec is None or spec.origin is None:
         return None

@@ -92,7 +92,6 @@ def open_live_sources(
                 return client.read(path)
 
         def create_aws_session() -> AwsSession:
-
             resource = AwsSession.for_target(short_timeout_target)
             cleanup.callback(resource.close)
             return resource

@@ -167,7 +167,6 @@ def read_statement(path: Path) -> EpisodeEdits:
     InputError
         The file is invalid or has a newer format. The error names the line.
     """
-
     root = parse_yaml(read_text(path, YAML_LIMITS), str(path))
     source_map = YamlSourceMap(str(path), root)
 

@@ -106,7 +106,6 @@ def _list_image_paths(image: str) -> tuple[str, ...]:
 @cache
 def load_bundled_profiles() -> Mapping[str, PlatformProfile]:
     """Return the bundled profiles by name, in the order in which they are tried."""
-
     path = data_file("platform.yaml")
     entries = strip_positions(parse_yaml(read_text(path), str(path)))["profiles"]
     return {entry["name"]: _build_profile(entry) for entry in entries}

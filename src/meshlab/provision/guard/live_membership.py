@@ -126,7 +126,6 @@ class MembershipObserver:
 
         A node with a stalled disk may answer local queries, but cannot list alarms, which go through Raft.
         """
-
         address = self._topology.machine(name).address
         serves = None
         try:
@@ -178,7 +177,6 @@ class MembershipObserver:
 
     def _list_vault_pods(self) -> list[Record] | None:
         """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
-
         denied = "the quorum guard was denied access to Vault"
         try:
             api = self._connections.kubernetes
@@ -217,7 +215,6 @@ class MembershipObserver:
         If it returns an internal error, as an OpenBao standby does during seal migration, use `healthy`: the
         leader's view of it.
         """
-
         try:
             with self._connections.vault(pod) as client:
                 health = client.health()
@@ -229,7 +226,6 @@ class MembershipObserver:
 
     def _read_autopilot(self, pods: Iterable[str]) -> Autopilot | None:
         """Return the autopilot state, or None if no pod can be queried with a token."""
-
         clients = self._connections.target.clients
         has_bound_client = clients is not None and clients.vault is not None
         if not has_bound_client and keys.INIT_REPLY not in self._connections.secret_store:

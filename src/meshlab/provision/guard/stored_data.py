@@ -65,7 +65,6 @@ class StoredData:
 
 def read_stored_data(api: KubernetesApi) -> StoredData:
     """List the data of all nodes. Raises `KubernetesError` if any part cannot be read."""
-
     nodes = {node["metadata"]["name"]: node for node in api.list("v1", "Node")}
     volumes = api.list("v1", "PersistentVolume")
     try:

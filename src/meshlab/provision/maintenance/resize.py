@@ -148,7 +148,6 @@ def _add_turn(
 
 def _check_change(builder: PlanBuilder, observed: ObservedState, machine: Machine, current: str) -> list[str]:
     """Return what a machine loses when it stops. Raise `CannotPlan` if its type cannot be changed in place."""
-
     aws = observed.context.connections.aws
     with translate_aws_errors(f"reading the instance types of {machine.name}"):
         old_architecture = get_architecture(aws, current)

@@ -108,7 +108,6 @@ def find_applied_machine(member: Member, observed: ObservedState) -> Machine | N
 
 
 def _iter_applied_specs(member: Member, observed: ObservedState) -> Iterator[Topology]:
-
     workspace = Workspace.locate(observed.context.target, observed.topology.name)
     for run in reversed(observed.journal.runs()):
         file = workspace.run(run.run).topology

@@ -49,7 +49,6 @@ def run_health_checks(
 
 def _list_objects(api: KubernetesApi, check: HealthCheck) -> list[dict[str, Any]] | None:
     """Return the selected objects; None if the cluster does not serve their kind."""
-
     try:
         items = api.list(check.api_version, check.kind, check.namespace or None, labels=check.selector)
     except KubernetesError as error:

@@ -203,7 +203,6 @@ def _pool_replicates(histories: Sequence[Sequence[_Change]], horizon_s: float) -
 
 
 def _summarize_pool(pool: Sequence[_Requests], horizon_s: float) -> LatencyPeriod:
-
     seconds = np.concatenate([requests.seconds for requests in pool])
     p50_s, p95_s, p99_s = (quantile.value for quantile in compute_percentiles(seconds))
     causes: dict[str, float] = defaultdict(float)

@@ -200,7 +200,6 @@ def _prefer_primary(
     trace: RequestTrace, service: Component, replicas: list[Replica]
 ) -> NDArray[np.intp] | None:
     """Return every sample's first choice if a service has a primary or a stated leader, or else None."""
-
     if not isinstance(service, Workload):
         return None
     group = trace.topology.platform.get_group(service)

@@ -70,7 +70,6 @@ class Replication:
 
         `arrivals` has the times at which the entries are proposed, ascending. There are no more of them than batches.
         """
-
         import numpy as np
 
         followers = range(len(self.outbound))

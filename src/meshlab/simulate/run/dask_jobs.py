@@ -58,7 +58,6 @@ def _connect(address: str) -> Any:
 
 def _check_workers(client: Any, address: str) -> list[int]:
     """Verify that the workers run this meshlab version, and return their thread counts."""
-
     try:
         client.wait_for_workers(1, timeout=_CONNECT_TIMEOUT_S)
     except TimeoutError:
@@ -82,7 +81,6 @@ def _check_workers(client: Any, address: str) -> list[int]:
 
 
 def _get_worker_version() -> str:
-
     return __version__
 
 

@@ -93,7 +93,6 @@ def simulate_commit_latency(
     The model takes a request rate. A put competes with those of the other clients, so by Little's law that rate is
     their number divided by the mean latency. The modelled latency is used for this, never the measured one.
     """
-
     rng = np.random.default_rng(experiment.seed)
     options = RequestOptions(payload_bytes=(WritersConfig.size, 0.0), samples=count, seed=experiment.seed)
     waits_for_fsync = tuple(map(int, etcd_version.split("."))) >= SINGLE_MEMBER_FSYNC_VERSION
@@ -142,13 +141,11 @@ def _trace_puts(topology: Topology, options: RequestOptions) -> RequestTrace:
 
 def _fit_lognormal(samples_s: ArrayLike) -> Distribution:
     """Describe measurements as a spec would. They have a resolution of one microsecond."""
-
     logarithms = np.log(np.maximum(samples_s, 1e-6))
     return Distribution.lognormal(math.exp(logarithms.mean()), float(logarithms.std()))
 
 
 def _subtract_quantiles(measured_s: list[float], modelled_s: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the part of each measured quantile that the model does not explain."""
-
     probabilities = (np.arange(len(measured_s)) + 0.5) / len(measured_s)
     return np.asarray(np.maximum(0.0, np.sort(measured_s) - np.quantile(modelled_s, probabilities)))

@@ -60,7 +60,6 @@ _AVAILABILITY_MARKS = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
 
 def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     """Return a drawing function for each figure that has data, by name."""
-
     sizing, schedule, services = answers.sizing, answers.schedule, answers.services
 
     def draw_purchases() -> Figure:

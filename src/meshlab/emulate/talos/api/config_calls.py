@@ -164,7 +164,6 @@ class ConfigCalls:
 
     async def GenerateClientConfiguration(self, request: Any, caller: TalosCaller) -> Any:
         """Issue a client certificate with the requested roles."""
-
         config = self._machine.config
         signing_ca = config.get_ca("machine.ca") if config is not None else None
         lifetime = request.crt_ttl.ToTimedelta()

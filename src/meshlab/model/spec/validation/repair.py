@@ -65,7 +65,6 @@ class SchemaRecovery:
         return self.source_map.locate(original_path)
 
     def _run(self) -> Spec | None:
-
         for _ in range(_MAX_ROUNDS):
             try:
                 return Spec.model_validate(self.data)
@@ -336,7 +335,6 @@ def _find_field(path: KeyPath) -> FieldInfo | None:
 
 
 def _iter_models(annotation: Any) -> Iterator[type[BaseModel]]:
-
     if get_origin(annotation) is None:
         if isinstance(annotation, type) and issubclass(annotation, BaseModel):
             yield annotation

@@ -140,7 +140,6 @@ class ExistingResource(AwsWaitOperation):
         )
 
     def check(self, context: OperationContext) -> Probe:
-
         with translate_aws_errors(self.step.title):
             if read(context.connections.aws, self.kind, self.id) is None:
                 raise StepFailed(f"{self.id} does not exist in this account and region: correct the spec")
@@ -177,7 +176,6 @@ def check_network(context: OperationContext, network: ExistingNetwork, *, needs_
 
     Once the cluster has instances, a network that only looks unusable does not fail, so that repairs stay possible.
     """
-
     aws = context.connections.aws
     vpc = network.vpc
     if read(aws, "vpc", vpc) is None:

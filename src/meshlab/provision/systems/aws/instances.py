@@ -476,7 +476,6 @@ class InstancesRunning(AwsWaitOperation):
     instance_steps: list[str] = setting(key="instances")
 
     def check(self, context: OperationContext) -> Probe:
-
         addresses = {}
         with translate_aws_errors(self.step.title):
             expect_recent_resources(context)

@@ -91,7 +91,6 @@ def measure_sync_status(
     nodes
         The role of each node (``solana``) by its pod.
     """
-
     readings: dict[str, list[Reading]] = {pod: [] for pod in nodes}
 
     def sample(pod: str) -> ChainSyncStatus:

@@ -179,7 +179,6 @@ class SyncOmniCluster(Operation):
 
     def diff_template(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         """Return the differences from the template, as they will be once the shared patches are split."""
-
         machines = self._get_uuids(context)
         # The patches must have the layout of the configs that Omni generates, which an upgrade does not change.
         layout_version = read_layout_version(omni, context.cluster)

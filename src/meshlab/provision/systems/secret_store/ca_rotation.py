@@ -246,7 +246,6 @@ class UpdateMachineCas(Operation):
         return identities
 
     def _check_api_server(self, context: OperationContext) -> Probe:
-
         bundle = context.connections.talos_secrets
         reach = context.connections.reach
         servers = reach.api_servers([self.address])

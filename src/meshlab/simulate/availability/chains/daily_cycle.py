@@ -38,7 +38,6 @@ class DailyCycle:
         The function must not fall as the level rises. It is evaluated at both ends, and on both sides of `full_level`,
         at which a queue is full and the function may jump. The gaps are halved until straight lines fit them.
         """
-
         last = len(self.levels) - 1
         first_fitting = sum(level > full_level for level in self.levels)
         first_steps = sorted({0, max(first_fitting - 1, 0), min(first_fitting, last), last})

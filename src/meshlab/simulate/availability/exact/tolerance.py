@@ -53,7 +53,6 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     >>> [tolerance(reference(), down)["etcd"] for down in ([], ["us-east-1a"], ["us-east-1"])]
     [1, 0, None]
     """
-
     failed_components = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
     stopped_machines = {machine.name for name in failed_components for machine in topology.machines_in(name)}
     running_machines = {machine.name for machine in topology.machines} - stopped_machines

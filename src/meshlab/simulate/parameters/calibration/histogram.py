@@ -239,7 +239,6 @@ def _estimate_covariance(
 def _estimate_quantile(
     family: str, log_params: LogParameters, covariance: NDArray[np.float64], p: float
 ) -> Estimate:
-
     import numpy as np
 
     def log_quantile(point: LogParameters) -> float:
