@@ -177,7 +177,8 @@ def test_node_rejoins_after_stuck_learner_is_removed(tmp_path: Path, target: Tar
 
             def try_remove(address: str) -> bool:
                 with suppress(StepFailed):  # etcd rejects changes within five seconds of a peer connecting
-                    return not create_operation(make_step("talos.member", address)).undo(context)
+                    create_operation(make_step("talos.member", address)).undo(context)
+                    return True
                 return False
 
             with open_context(target, "hybrid") as context:
