@@ -438,6 +438,14 @@ def kubeconfig(
     )
 
 
+def halt(
+    component: Annotated[str, typer.Argument(metavar="CHAIN", help="a blockchain workload")],
+    as_json: Json = False,
+) -> None:
+    """Stop block production on a blockchain network. Example: `meshlab emulate halt solana`"""
+    _inject_fault({"fault": "halt", "component": component}, as_json)
+
+
 def _build_fault(fault: str, argument: Any, summary: str, example: str) -> Callable[..., None]:
     """Return the command of a fault whose only `argument` is a component."""
 
@@ -452,7 +460,6 @@ _MACHINE = typer.Argument(metavar="MACHINE", help="a machine")
 _WORKER = typer.Argument(metavar="MACHINE", help="a worker")
 _NODE = typer.Argument(metavar="MACHINE", help="a control-plane node")
 _ZONE = typer.Argument(metavar="ZONE", help="an availability zone")
-_CHAIN = typer.Argument(metavar="CHAIN", help="a blockchain workload")
 _ETCD = typer.Argument(metavar="GROUP", help="name of the etcd cluster in the spec")
 
 COMMANDS: dict[str, dict[str, Callable[..., None] | tuple[Any, str, str]]] = {
@@ -487,7 +494,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None] | tuple[Any, str, str]]] = {
         "remove-peer": remove_peer,
     },
     "Faults outside the cluster": {
-        "halt": (_CHAIN, "Stop block production on a blockchain network", "solana"),
+        "halt": halt,
         "mtu-blackhole": mtu_blackhole,
         "unlink": (_MACHINE, "Cut only a machine's SideroLink tunnel to Omni", "worker-1"),
         "no-capacity": (_ZONE, "Make EC2 launches in a zone fail until healed", "us-east-1b"),
