@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 import meshlab
 from meshlab.api.live.backup_status import Backup, BackupStatus
+from meshlab.api.live.capture.cluster import read_omni_machines
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import ManagedState
 from meshlab.commands.screen import format_result
@@ -100,3 +103,14 @@ def test_warnings_are_displayed_above_the_table(topology):
 def test_a_renamed_disk_is_not_missing(topology, devices, missing):
     disks = (Disk("sda", 1e11, system=True), Disk("nvme0n1", 1e12), Disk("nvme1n1", 1e12))
     assert find_missing_disks(replace(topology.machine("worker-1"), disks=disks), devices) == missing
+
+
+def test_a_machine_in_omni_is_tied_to_its_node_so_that_it_counts_once():
+    topology = meshlab.load("hardened").topology
+    network = SimpleNamespace(addresses=[f"{topology.machine('worker-6').address}/24"])
+    spec = SimpleNamespace(cluster=topology.name, connected=False, network=network)
+    client = SimpleNamespace(machines=lambda: [SimpleNamespace(id="uuid-6", spec=spec)])
+
+    [record] = read_omni_machines(topology, SimpleNamespace(omni=lambda: nullcontext(client)))
+
+    assert (record.name, record.node, record.health.state) == ("uuid-6", "worker-6", "down")

@@ -183,13 +183,14 @@ def _build_instance_record(instance: dict[str, Any], region: str) -> Record:
 
 def read_omni_machines(topology: Topology, connections: Connections) -> Iterator[Record]:
     """Read the machines that have this cluster's name or one of its addresses."""
-    cluster_addresses = {address for machine in topology.machines for address in get_addresses(machine)}
+    names = {address: machine.name for machine in topology.machines for address in get_addresses(machine)}
     with connections.omni() as client:
         machines = client.machines()
     for machine in machines:
         spec = machine.spec
         machine_addresses = [address.partition("/")[0] for address in spec.network.addresses]
-        if spec.cluster == topology.name or cluster_addresses.intersection(machine_addresses):
+        node = next((names[address] for address in machine_addresses if address in names), "")
+        if spec.cluster == topology.name or node:
             health = Health("up", "connected") if spec.connected else Health("down", "disconnected from Omni")
             status = {"cluster": spec.cluster, "connected": spec.connected, "addresses": machine_addresses}
-            yield system_record("OmniMachine", machine.id, health, "Omni", **status)
+            yield system_record("OmniMachine", machine.id, health, "Omni", node=node, **status)
