@@ -73,7 +73,7 @@ def test_bash_completion() -> None:
     completions = run_program(
         _MESHLAB_COMPLETE="complete_bash", COMP_WORDS="meshlab emulate k", COMP_CWORD="2"
     )
-    assert completions.split() == ["kill", "kubeconfig"]
+    assert completions.split() == ["kubeconfig", "kill"]  # The order of the help.
 
 
 def test_cli_import_loads_no_heavy_packages() -> None:
