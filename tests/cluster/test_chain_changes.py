@@ -192,7 +192,7 @@ def upgrade_with_the_notebook(operator, python, tmp_path, monkeypatch):
     bind_notebook(notebook, kubeconfig=operator.cluster.kubeconfig)
     replace_code(notebook, {"UPGRADES = {": f"UPGRADES = {{{OLD!r}: {NEW!r}, "})
     # As the notebook says, a real cluster gets no drill.
-    replace_code(notebook, {"drill = live.drill(": "# ", "drill if drill.faults else ": ""})
+    replace_code(notebook, {"drill = live.drill(": "# ", "drill.require_no_fault()": ""})
     require_installation(notebook, python.parents[1])
     server = lab.JupyterLabServer(notebook.parent, tmp_path / "jupyter", python=str(python))
     try:
