@@ -18,11 +18,7 @@ from numpy.typing import NDArray
 
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.traffic import sample_leader_rate, sample_watch_rate
-from meshlab.capacity.forecast.requirements import (
-    ETCD_ROW_SELECTOR,
-    RequirementCalculator,
-    get_claim_bytes,
-)
+from meshlab.capacity.forecast.requirements import ETCD_ROW_SELECTOR, RequirementCalculator, get_claim_bytes
 from meshlab.capacity.forecast.responses import SampledResponses, sample_responses
 from meshlab.capacity.usage.limits import (
     ETCD_QUOTA_BYTES,

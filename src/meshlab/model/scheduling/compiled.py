@@ -28,13 +28,7 @@ from meshlab.model.constraints import (
     parse_selector,
     tolerates,
 )
-from meshlab.model.scheduling.nodes import (
-    CONTROL_PLANE,
-    allocatable,
-    node_labels,
-    node_taints,
-    system_pods,
-)
+from meshlab.model.scheduling.nodes import CONTROL_PLANE, allocatable, node_labels, node_taints, system_pods
 from meshlab.model.topology import Topology
 
 Array = NDArray[Any]

@@ -1,11 +1,7 @@
 """The etcd version bundled with each Talos release, from `data/versions.csv`."""
 
 from meshlab.model.topology import Topology
-from meshlab.review.compatibility import (
-    Version,
-    list_compatibility_ranges,
-    parse_version,
-)
+from meshlab.review.compatibility import Version, list_compatibility_ranges, parse_version
 
 
 def _list_etcd_updates(minor: Version, topology: Topology | None = None) -> list[tuple[Version, Version]]:

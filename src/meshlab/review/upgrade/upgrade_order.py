@@ -8,12 +8,7 @@ from typing import Any
 from meshlab.base.errors import InputError, Problem
 from meshlab.model.hints import suggest_or
 from meshlab.model.topology import Topology
-from meshlab.review.compatibility import (
-    Version,
-    format_version,
-    list_compatibility_ranges,
-    parse_version,
-)
+from meshlab.review.compatibility import Version, format_version, list_compatibility_ranges, parse_version
 from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
 from meshlab.review.upgrade.interface import UpgradeStep
 from meshlab.review.upgrade.software import UPGRADE_POLICIES, UpgradePolicy

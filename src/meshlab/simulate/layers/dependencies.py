@@ -14,10 +14,7 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Workload
-from meshlab.model.health.serving import (
-    list_dependency_edges,
-    storage_available,
-)
+from meshlab.model.health.serving import list_dependency_edges, storage_available
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.faults import ClusterInstant, FaultTracks, windows_to_track

@@ -12,12 +12,7 @@ from dataclasses import dataclass
 from itertools import combinations, pairwise
 
 from meshlab.model.components import Component, Service
-from meshlab.model.health.serving import (
-    management_available,
-    mesh_available,
-    needs_internet,
-    workers_by_site,
-)
+from meshlab.model.health.serving import management_available, mesh_available, needs_internet, workers_by_site
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder, Timeline
 from meshlab.model.topology import Topology

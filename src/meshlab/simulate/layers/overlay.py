@@ -26,11 +26,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.units import humanize_duration
-from meshlab.model.network.reachability import (
-    WIREGUARD_OVERHEAD,
-    describe_blocker,
-    exceeds_mtu,
-)
+from meshlab.model.network.reachability import WIREGUARD_OVERHEAD, describe_blocker, exceeds_mtu
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.topology_cache import cache_per_topology

@@ -20,11 +20,7 @@ from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocke
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.faults import FaultTracks, list_windows, merge_windows, windows_to_track
-from meshlab.simulate.layers.processes import (
-    build_pause_track,
-    find_restart_time,
-    wait_for_image,
-)
+from meshlab.simulate.layers.processes import build_pause_track, find_restart_time, wait_for_image
 from meshlab.simulate.parameters.pod_timing import PodTiming
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, subtract_track, union_tracks

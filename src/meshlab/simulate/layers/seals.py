@@ -13,11 +13,7 @@ from meshlab.model.timeline import Event
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory
 from meshlab.simulate.layers.faults import FaultTracks, draw, merge_windows, windows_to_track
 from meshlab.simulate.layers.members import exclude_removals, get_removal_outages
-from meshlab.simulate.layers.processes import (
-    find_restart_time,
-    find_successful_retry,
-    wait_for_image,
-)
+from meshlab.simulate.layers.processes import find_restart_time, find_successful_retry, wait_for_image
 from meshlab.simulate.scenario.kinds.interface import Window
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.streams import RandomStreams

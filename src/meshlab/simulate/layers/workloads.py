@@ -28,11 +28,7 @@ from meshlab.model.topology_cache import cache_per_topology
 from meshlab.simulate.layers.chains import ChainSync, share_downloads
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory
 from meshlab.simulate.layers.faults import FaultTracks, draw, list_windows, merge_windows
-from meshlab.simulate.layers.processes import (
-    build_pause_track,
-    find_restart_time,
-    wait_for_image,
-)
+from meshlab.simulate.layers.processes import build_pause_track, find_restart_time, wait_for_image
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import union_tracks
 

@@ -33,12 +33,7 @@ from meshlab.simulate.requests.avoidance import Avoidance, Change
 from meshlab.simulate.requests.dynamics import QueueDynamics
 from meshlab.simulate.requests.endpoints import SettledInstant
 from meshlab.simulate.requests.failover import SimulatedInstant
-from meshlab.simulate.requests.origins import (
-    Origin,
-    describe_origins,
-    list_origins,
-    list_replica_machines,
-)
+from meshlab.simulate.requests.origins import Origin, describe_origins, list_origins, list_replica_machines
 from meshlab.simulate.requests.periods import Period, list_outcomes, look_ahead
 from meshlab.simulate.requests.queues import Server
 from meshlab.simulate.requests.routes import Connections, Route, Router, Routing

@@ -9,9 +9,7 @@ from meshlab.model.timeline import Interval, Timeline
 from meshlab.model.topology import Topology
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import outages_to_series, simulate_clients
-from meshlab.simulate.layers.control_plane import (
-    simulate_secondary_api,
-)
+from meshlab.simulate.layers.control_plane import simulate_secondary_api
 from meshlab.simulate.layers.dependencies import apply_dependencies
 from meshlab.simulate.layers.endpoints import simulate_endpoint
 from meshlab.simulate.layers.event_loop import EventLoop

@@ -14,9 +14,7 @@ from meshlab.model.releases import get_default_version
 from meshlab.model.spec.schemas.backups import BackupsSpec
 from meshlab.model.spec.schemas.base import Name, SpecModel
 from meshlab.model.spec.schemas.component import ComponentSpec
-from meshlab.model.spec.schemas.constraints import (
-    MAX_PODS,
-)
+from meshlab.model.spec.schemas.constraints import MAX_PODS
 from meshlab.model.spec.schemas.offers import Offers
 from meshlab.model.spec.schemas.profiles import ProfileSpec
 from meshlab.model.spec.schemas.provisioning_values import (
@@ -27,14 +25,7 @@ from meshlab.model.spec.schemas.provisioning_values import (
     SubnetId,
     VpcId,
 )
-from meshlab.model.spec.schemas.scheduling_values import (
-    Cores,
-    Date,
-    LabelMap,
-    Resources,
-    Table,
-    Taint,
-)
+from meshlab.model.spec.schemas.scheduling_values import Cores, Date, LabelMap, Resources, Table, Taint
 from meshlab.model.spec.schemas.values import (
     Address,
     Duration,

@@ -5,10 +5,7 @@ from pydantic import Field
 from meshlab.base.distribution import Distribution
 from meshlab.model.components import Reliability
 from meshlab.model.spec.schemas.base import AssumedValues, Name, SpecModel
-from meshlab.model.spec.schemas.values import (
-    DurationDistribution,
-    Frequency,
-)
+from meshlab.model.spec.schemas.values import DurationDistribution, Frequency
 
 
 class ComponentSpec(SpecModel):

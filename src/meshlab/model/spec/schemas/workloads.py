@@ -32,9 +32,7 @@ from meshlab.model.spec.schemas.constraints import (
     WebhookSpec,
 )
 from meshlab.model.spec.schemas.profiles import MAX_VOLUME_REPLICAS
-from meshlab.model.spec.schemas.provisioning_values import (
-    Image,
-)
+from meshlab.model.spec.schemas.provisioning_values import Image
 from meshlab.model.spec.schemas.scheduling_values import (
     Cores,
     Date,

@@ -6,16 +6,7 @@
 from typing import Any
 
 from meshlab.base.units import humanize_duration
-from meshlab.model.components import (
-    Component,
-    Firewall,
-    Host,
-    Machine,
-    MachineGroup,
-    Service,
-    Site,
-    Zone,
-)
+from meshlab.model.components import Component, Firewall, Host, Machine, MachineGroup, Service, Site, Zone
 from meshlab.model.site_providers import list_provider_sites
 from meshlab.model.tables.chain_clients import list_client_workloads
 from meshlab.model.topology import Topology
