@@ -16,16 +16,14 @@ from typing import Any
 from meshlab.capacity.explore.workers import with_workloads
 from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.forecast.requirements import RequirementCalculator
+from meshlab.capacity.purchasing.admission import Quotas, find_lowest_request, iter_violations
 from meshlab.capacity.purchasing.patches import (
     KUBERNETES_NAMES,
     MIB,
-    Quotas,
     apply_pod_patch,
     build_pod_patch,
     explain_missing_patch,
-    find_lowest_request,
     get_controller,
-    iter_violations,
     sum_requests,
 )
 from meshlab.model import Topology, Workload

@@ -6,7 +6,8 @@ it out of service. A series is "scraped" from a program, or "recorded" by one of
 """
 
 from meshlab.model.alerts.chains import has_metrics, reports_height
-from meshlab.model.alerts.groups import build_rule_groups, format_backup_job
+from meshlab.model.alerts.cluster import format_backup_job
+from meshlab.model.alerts.groups import build_rule_groups
 from meshlab.model.alerts.rules import (
     ALERT_EFFECTS,
     CLUSTER_LABEL,
