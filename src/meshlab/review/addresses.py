@@ -97,10 +97,10 @@ def check_etcd_advertised_subnet(topology: Topology) -> Iterator[Finding]:
         return
     sites = {machine.site for machine in topology.control_plane}
     networks = tuple(site.network for site in topology.sites if site.name in sites)
+    names = tuple(machine.name for machine in multihomed)
     yield report_warning(
-        tuple(machine.name for machine in multihomed),
-        f"{join_names([machine.name for machine in multihomed])}: multiple addresses, "
-        "but etcd's advertised subnet is not set",
+        names,
+        f"{join_names(names)}: multiple addresses, but etcd's advertised subnet is not set",
         "Talos advertises the first address it finds to etcd peers. A late interface, a new VLAN or an address added "
         "by a pod can change that choice.",
         f"machines {multihomed[0].name}: address {multihomed[0].address}, other-addresses; no advertised-subnets",
@@ -186,6 +186,8 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
         if not first_range.overlaps(second_range.network) or _may_overlap(first_range, second_range):
             continue
         affects_operators = "operators" in (first_range.kind, second_range.kind)
+        is_fixed = bool({"pods", "services"} & {first_range.kind, second_range.kind})
+        caveat = "; pod and service CIDRs cannot be changed after the cluster is created" if is_fixed else ""
         yield report(
             "warning" if affects_operators else "error",
             tuple(filter(None, (first_range.owner, second_range.owner))) or all_machines,
@@ -196,12 +198,7 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
             else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
             "peer that announces it. Other hosts in the overlapping range become unreachable.",
             f"{first_range.description}; {second_range.description}",
-            fix="Change one of the two ranges"
-            + (
-                "; pod and service CIDRs cannot be changed after the cluster is created."
-                if {"pods", "services"} & {first_range.kind, second_range.kind}
-                else "."
-            ),
+            fix=f"Change one of the two ranges{caveat}.",
         )
 
 

@@ -45,15 +45,16 @@ def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
         machine = targets[0] if len(targets) == 1 and len(balancer.targets) == 1 else None
     if machine is None or len(control_plane) < 2:
         return
+    evidence = f"load-balancers {balancer.name}: targets" if balancer else f"machines {machine.name}"
+    components = (machine.name, balancer.name) if balancer else (machine.name,)
     yield report(
         "warning" if machine.role == "control-plane" else "error",
-        (machine.name, *([balancer.name] if balancer else [])),
+        components,
         f"the API endpoint {topology.networks.endpoint} points only to {machine.name}"
         + ("" if machine.role == "control-plane" else ", a worker, which has no API server"),
         "Every kubeconfig and every joining or booting node uses this address. If that machine is down, clients "
         "cannot find the other API servers. Replacing or renaming it means reconfiguring all nodes.",
-        f"networks: endpoint {topology.networks.endpoint}; "
-        + (f"load-balancers {balancer.name}: targets" if balancer else f"machines {machine.name}"),
+        f"networks: endpoint {topology.networks.endpoint}; {evidence}",
         fix="Use a load balancer, a shared virtual IP, or a DNS name for all control-plane nodes.",
     )
 

@@ -175,19 +175,16 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
         if targets.keys() & firewall.machines or (firewall.egress and sources.intersection(firewall.machines))
     ]
     source, target = next(iter(blocked_pairs.values()))[0]
+    counts = (f"{s.description}: {len(pairs)} node pairs blocked" for s, pairs in blocked_pairs.items())
     yield report_error(
         (*firewalls, *targets),
         f"{join_names(firewalls)} {'block' if len(firewalls) > 1 else 'blocks'} node-to-node traffic to "
         f"{join_names([s.description for s in blocked_pairs])}, so {source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
         "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
-        "overlay: not set; "
-        + "; ".join(
-            f"{s.description}: {len(pairs)} node pairs blocked" for s, pairs in blocked_pairs.items()
-        ),
+        f"overlay: not set; {'; '.join(counts)}",
         "Allow each port from the firewall's own machines, a site or the node CIDR; or use KubeSpan, "
-        "which needs only UDP "
-        "51820.",
+        "which needs only UDP 51820.",
     )
 
 
@@ -371,17 +368,18 @@ def _describe_blocked_tunnels(topology: Topology, pairs: list[tuple[Machine, Mac
         rule.protocol == "tcp" and rule.ports == (port, port) for f in firewalls for rule in f.rules
     )
     a, b = pairs[0]
+    has_egress_rules = any(firewall.egress for firewall in firewalls)
+    others = f", and for {len(pairs)} node pairs in all" if len(pairs) > 1 else ""
     return report_error(
         (*names, *sorted(machines)),
-        f"the rules of {join_names(names)} block UDP {port} between {a.name} and {b.name}"
-        + (f", and for {len(pairs)} node pairs in all" if len(pairs) > 1 else "")
+        f"the rules of {join_names(names)} block UDP {port} between {a.name} and {b.name}{others}"
         + (" (a rule allows TCP, but WireGuard uses UDP)" if allows_tcp else ""),
         f"One peer of each pair must accept UDP {port} (WireGuard) from the other. Traffic from a peer behind NAT "
         "arrives from the NAT's public address.",
         _format_port_sources(firewalls, port),
         f"Add the firewall rule {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}, or list the peers' addresses "
         "if they are static; WireGuard ignores unknown peers."
-        + (" Allow the port in `egress` too." if any(firewall.egress for firewall in firewalls) else ""),
+        + (" Allow the port in `egress` too." if has_egress_rules else ""),
         edit=partial(_open_wireguard_port, tuple(names), port),
     )
 

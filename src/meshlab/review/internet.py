@@ -48,23 +48,22 @@ def check_single_uplink(topology: Topology) -> Iterator[Finding]:
         causes, affected = (list(dict.fromkeys(names)) for names in zip(*fatal, strict=True))
         gateway = routes.gateways[site]
         is_assumed = not (gateway or routes.stated_uplinks[site])
+        if gateway:
+            evidence = f"internet-via {gateway}"
+        elif is_assumed:
+            evidence = "no `uplinks`"
+        elif len(routes.stated_uplinks[site]) == 1:
+            evidence = "one entry in `uplinks`"
+        else:
+            evidence = "only one entry in `uplinks` is fast enough"
+        assumption = f", assuming that it is the uplink of {site}" if is_assumed else ""
         yield report(
             "info" if is_assumed else "warning",
             (*causes, *affected),
-            f"the loss of {' or '.join(causes)} cuts {join_names(affected)} off from the internet"
-            + (f", assuming that it is the uplink of {site}" if is_assumed else ""),
+            f"the loss of {' or '.join(causes)} cuts {join_names(affected)} off from the internet{assumption}",
             "A blockchain node without peers is stale for the whole outage, and then until it has caught up. "
             "A second replica behind the same uplink is stale too.",
-            f"sites {site}: "
-            + (
-                f"internet-via {gateway}"
-                if gateway
-                else "no `uplinks`"
-                if is_assumed
-                else "one entry in `uplinks`"
-                if len(routes.stated_uplinks[site]) == 1
-                else "only one entry in `uplinks` is fast enough"
-            ),
+            f"sites {site}: {evidence}",
             fix=f"Give {site} two `uplinks` from independent providers, each fast enough for all traffic"
             + (", and remove `internet-via`." if gateway else "."),
             lacks_input=is_assumed,

@@ -219,20 +219,20 @@ def check_single_time_server(topology: Topology) -> Iterator[Finding]:
     external_count = len(servers) - len(internal_servers)
     if not servers or external_count > 1:
         return
+    if external_count:
+        external = next(server for server in servers if not find_machine_by_host(topology, server))
+        message = f"all machines depend on one time server, {external}"
+        effect = "no node recovers until that server does"
+    else:
+        message = f"the only time servers are the cluster's own machines, {join_names(internal_servers)}"
+        effect = "the machines wait for each other indefinitely"
+    affected = internal_servers or [machine.name for machine in topology.machines]
     yield report(
-        "error" if not external_count else "warning",
-        tuple(internal_servers) or tuple(machine.name for machine in topology.machines),
-        f"the only time servers are the cluster's own machines, {join_names(internal_servers)}"
-        if not external_count
-        else "all machines depend on one time server, "
-        f"{next(s for s in servers if not find_machine_by_host(topology, s))}",
-        "Talos starts the kubelet and etcd only after time sync. After a power failure, "
-        + (
-            "the machines wait for each other indefinitely."
-            if not external_count
-            else "no node recovers until that server does."
-        )
-        + " A wrong clock also goes undetected: certificates are rejected and tokens expire early.",
+        "warning" if external_count else "error",
+        tuple(affected),
+        message,
+        f"Talos starts the kubelet and etcd only after time sync. After a power failure, {effect}. "
+        "A wrong clock also goes undetected: certificates are rejected and tokens expire early.",
         f"networks: time-servers {join_names(servers)}",
         fix="Use four time servers outside the cluster, or omit `time-servers` to use time.cloudflare.com.",
         # An external server may be the only one that the machines can reach.

@@ -132,6 +132,9 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
 def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
     """Flag an etcd without backups that can be restored."""
     omni = topology.orchestrator
+    omni_reason = (
+        "Omni restores etcd only from its own backups, not from a surviving member or another snapshot."
+    )
     for group in (group for group in topology.raft_groups if group.engine == "etcd"):
         if omni is None and not (topology.backups or group.backup_every):
             yield report_warning(
@@ -143,18 +146,20 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
                 f" `backup-every` on {group.name} to its interval.",
                 lacks_input=True,
             )
-        elif omni is not None:
-            is_enabled = bool(omni.backup_every)
-            yield report(
-                "info" if is_enabled else "warning",
+        elif omni is not None and omni.backup_every:
+            yield report_info(
                 (group.name, omni.name),
-                f"checked: in Omni mode, {group.name} is backed up every {humanize_duration(omni.backup_every)}"
-                if is_enabled
-                else f"{group.name} has no backups in Omni, so a permanent loss of quorum loses the cluster",
-                "Omni restores etcd only from its own backups, not from a surviving member or another snapshot.",
-                f"orchestrator {omni.name}: backup-every is {'set' if is_enabled else '0'}",
-                fix="`meshlab doctor` checks Omni's backup store. Direct mode needs `backups`."
-                if is_enabled
-                else "Set `orchestrator.backup-every: 1h`, and give Omni a backup store.",
-                edit=None if is_enabled else set_fields(omni, backup_every=3_600.0),
+                f"checked: in Omni mode, {group.name} is backed up every {humanize_duration(omni.backup_every)}",
+                omni_reason,
+                f"orchestrator {omni.name}: backup-every is set",
+                "`meshlab doctor` checks Omni's backup store. Direct mode needs `backups`.",
+            )
+        elif omni is not None:
+            yield report_warning(
+                (group.name, omni.name),
+                f"{group.name} has no backups in Omni, so a permanent loss of quorum loses the cluster",
+                omni_reason,
+                f"orchestrator {omni.name}: backup-every is 0",
+                "Set `orchestrator.backup-every: 1h`, and give Omni a backup store.",
+                edit=set_fields(omni, backup_every=3_600.0),
             )

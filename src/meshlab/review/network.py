@@ -214,14 +214,15 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
     )
     if nat_pairs:
         sites = sorted({m.site for pair in nat_pairs for m in pair})
+        names = sorted({m.name for pair in nat_pairs for m in pair})
+        examples = "; ".join(f"{source.name} - {target.name}" for source, target in nat_pairs[:4])
         yield report(
             "error" if is_confirmed else "warning",
-            tuple(sorted({m.name for pair in nat_pairs for m in pair})),
+            tuple(names),
             f"{len(nat_pairs)} node pairs in {join_names(sites)} cannot connect because both ends are behind NAT"
             + ("" if is_confirmed else "; based on assumed values of `nat` or of their sites"),
             reason,
-            "nat: true on both, in different sites: "
-            + "; ".join(f"{source.name} - {target.name}" for source, target in nat_pairs[:4]),
+            f"nat: true on both, in different sites: {examples}",
             fix="Forward UDP 51820 to the machines of one site and announce the public address "
             "(KubeSpanEndpointsConfig extraAnnouncedEndpoints), or give them public addresses.",
         )
@@ -327,19 +328,18 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
             machine for machine in (*machines_a, *machines_b) if not is_publicly_reachable(machine)
         ]
         behind_nat = [machine.name for machine in unreachable if machine.nat and is_specified(machine, "nat")]
+        names = [machine.name for machine in unreachable]
+        evidence = "private addresses, and no link is `routed`"
+        if behind_nat:
+            evidence = f"nat true on {join_names(behind_nat)}"
         yield report(
             "error" if behind_nat else "warning",
-            (site_a.name, site_b.name, *(machine.name for machine in unreachable)),
+            (site_a.name, site_b.name, *names),
             f"{site_a.name} and {site_b.name} cannot form one cluster: without an overlay, the other site cannot reach "
-            f"{join_names([machine.name for machine in unreachable])}",
+            f"{join_names(names)}",
             "API server, kubelet and pod traffic needs every node to reach every other node. Private addresses are "
             "not routed between sites" + (", and NAT blocks inbound connections." if behind_nat else "."),
-            "overlay: not set; "
-            + (
-                f"nat true on {join_names(behind_nat)}"
-                if behind_nat
-                else "private addresses, and no link is `routed`"
-            ),
+            f"overlay: not set; {evidence}",
             fix="Enable KubeSpan and its discovery service: add `overlay: {discovery: discovery}` and `discovery: {}`. "
             "For a VPN, peering or leased line, set `routed: true` on the link, and admit the other site in "
             "the firewalls.",

@@ -73,12 +73,12 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
             if not load.size or required_bytes <= 0.85 * load.size:
                 continue
             is_one_of_several = len(find_data_disks(machine)) > 1 and load.size == load.disk.size
+            space = f"disk {load.disk.name}; a volume cannot span disks" if is_one_of_several else "for data"
             yield report(
                 "error" if required_bytes > load.size else "warning",
                 (machine.name, *names),
                 f"the volumes of {join_names(names)} need {humanize_size(required_bytes, load.size)} "
-                f"on {machine.name}, {required_bytes / load.size:.0%} of its {humanize_size(load.size)} "
-                + (f"disk {load.disk.name}; a volume cannot span disks" if is_one_of_several else "for data"),
+                f"on {machine.name}, {required_bytes / load.size:.0%} of its {humanize_size(load.size)} {space}",
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
                 fix="Use a larger disk, or prune the data.",

@@ -138,6 +138,9 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
         lost_domains = [loss.name for loss, _ in rows]
         workloads = sorted({entry.workload for _, pods in rows for entry in pods})
         other_domains = [name for name in lost_domains if name != worst_loss.name]
+        grounds = [
+            (topology[entry.workload], resource) for entry in pending for resource in entry.insufficient
+        ]
         yield report_warning(
             (*lost_domains, *workloads),
             f"losing {domain} {worst_loss.name} leaves pods Pending: {first_few(pending)}"
@@ -148,9 +151,7 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
             if lacks_capacity
             else "Add a suitable node or relax the constraint. Topology spread counts a lost node's domain "
             "unless nodeTaintsPolicy is Honor.",
-        ).downgrade_if_assumed(
-            *((topology[entry.workload], resource) for entry in pending for resource in entry.insufficient)
-        )
+        ).downgrade_if_assumed(*grounds)
 
 
 @review_rule(
@@ -162,11 +163,12 @@ def check_pods_unschedulable(topology: Topology) -> Iterator[Finding]:
 
     for pending in place(topology).pending:
         workload = topology.workload(pending.workload)
+        causes = ", ".join(cause for cause, _ in pending.causes)
         yield report_error(
             (workload.name,),
             f"cannot schedule {pending}",
             "These pods stay Pending even when every node is up.",
-            f"workloads {workload.name}: {', '.join(cause for cause, _ in pending.causes)}",
+            f"workloads {workload.name}: {causes}",
             "Add a node, or lower the requests."
             if pending.insufficient
             else "Add a suitable node, or relax the constraint.",

@@ -68,18 +68,17 @@ def parse_limits(
         values: dict[str, float] = {}
         for argument in arguments:
             name, _, text = argument.partition("=")
-            message, hint = "", f"use {name}={example}"
-            if name in names:
-                try:
-                    values[name] = parse_with_unit(text, unit_kind)
-                    if unit_kind == "share" and not 0 < values[name] < 1:
-                        message = "availability must be between 0 and 1"
-                except UnitError as error:
-                    message = str(error)
-            else:
-                message, hint = f"unknown name {name!r}", suggest_choice(name, names)
-            if message:
-                problems.append(Problem(f"{option} {argument}", 0, 0, message, hint))
+            where, usage = f"{option} {argument}", f"use {name}={example}"
+            if name not in names:
+                problems.append(Problem(where, 0, 0, f"unknown name {name!r}", suggest_choice(name, names)))
+                continue
+            try:
+                values[name] = parse_with_unit(text, unit_kind)
+            except UnitError as error:
+                problems.append(Problem(where, 0, 0, str(error), usage))
+                continue
+            if unit_kind == "share" and not 0 < values[name] < 1:
+                problems.append(Problem(where, 0, 0, "availability must be between 0 and 1", usage))
         return values
 
     availability = parse("--min-availability", min_availability, tuple(services), "share")

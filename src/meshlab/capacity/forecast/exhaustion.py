@@ -310,8 +310,22 @@ def iter_present_shortages(topology: Topology, day: date, since: date) -> Iterat
         users: tuple[str, ...] | None = None,
     ) -> Exhaustion:
         users = (subject,) if users is None else users
-        dates, use = (since,) * 4, (needed,) * 3
-        return Exhaustion(subject, resource, unit, users, limit, needed, *dates, use, use, is_measured=False)
+        use = (needed,) * 3
+        return Exhaustion(
+            subject,
+            resource,
+            unit,
+            users,
+            limit,
+            needed=needed,
+            earliest=since,
+            needed_by=since,
+            date=since,
+            latest=since,
+            used=use,
+            used_at_end=use,
+            is_measured=False,
+        )
 
     for load in list_loads(topology, place(topology).count_pods()):
         if load.is_short and not (load.disk and load.is_assumed):

@@ -349,9 +349,8 @@ def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) 
             was_just_measured_behind = anchor_lag_s > limit_s and reading.time - anchor.time < window_s
             if lag_s < 0:  # No replica is ahead of its chain.
                 is_at_head = True
-            elif (
-                not was_behind and lag_s <= limit_s
-            ):  # A small loss at a normal speed is due to missed slots.
+            elif not was_behind and lag_s <= limit_s:
+                # A small loss at a normal speed is due to missed slots.
                 is_at_head = _keeps_up(anchor, reading, block_s)
             elif was_just_measured_behind:  # A measurement outweighs any inference from the speed.
                 is_at_head = False

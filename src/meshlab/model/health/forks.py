@@ -92,6 +92,5 @@ def apply_observed_forks(topology: Topology, observed: Timeline) -> Topology:
         if _is_missed(readiness, day)
         for interval in observed.get_intervals(name)
     )
-    return apply_forks_on(
-        topology, date.min if any(interval.state.serving for interval in intervals) else day
-    )
+    was_serving = any(interval.state.serving for interval in intervals)
+    return apply_forks_on(topology, date.min if was_serving else day)

@@ -83,8 +83,7 @@ def build_etcd_outages(
     for crashed_at, fixed_at, cause in faults.get_crashes(group, machine):
         restored_at = compute_service_restart(crashed_at, fixed_at, parameters)
         if restored_at < FOREVER:
-            startup_time = draw(parameters, "etcd.start", streams.get(f"{machine}/etcd-process"))
-            restored_at += startup_time
+            restored_at += draw(parameters, "etcd.start", streams.get(f"{machine}/etcd-process"))
         outages.append((crashed_at, restored_at, cause))
     return outages
 

@@ -26,7 +26,8 @@ class Parameter:
         cls, name: str, value: Distribution, unit: str, source: str, meaning: str = ""
     ) -> Parameter:
         """Return a parameter whose bounds are the 5th and 95th percentiles of its distribution."""
-        return cls(name, value, unit, value.quantile(0.05), value.quantile(0.95), source, meaning)
+        low, high = value.quantile(0.05), value.quantile(0.95)
+        return cls(name, value, unit, low, high, source=source, meaning=meaning)
 
 
 _ARGUMENT_COUNTS = {

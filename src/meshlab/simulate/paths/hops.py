@@ -106,7 +106,19 @@ def latency_of(
     dominant = max(shares, key=lambda share: share.of_mean).name if shares else ""
     if not (shares or saturated):
         most = 0.0
-    return Latency(request, load, p50, p95, p99, dominant, shares, failing, saturated, most, method)
+    return Latency(
+        request,
+        load,
+        p50,
+        p95,
+        p99,
+        dominant=dominant,
+        shares=shares,
+        failing=failing,
+        saturated=saturated,
+        most=most,
+        method=method,
+    )
 
 
 def _compute_shares(hops: list[Hop], total: NDArray[np.float64]) -> tuple[Share, ...]:

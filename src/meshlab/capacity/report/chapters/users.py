@@ -59,10 +59,10 @@ def _describe_cause(table: LossTable, cause: Cause) -> tuple[str, str]:
     """Return the words for a cause, and the action against it."""
     topology, subject = table.design.topology, cause.subject
     if cause.kind == "common" and (common := find_common_cause(subject)):
-        return (f"from {common.describe(subject)}", _COMMON_CAUSE_ACTIONS[common])
+        return f"from {common.describe(subject)}", _COMMON_CAUSE_ACTIONS[common]
     match cause.kind:
         case "fork":
-            return (f"unless a client is upgraded: {subject}", "Upgrade the client")
+            return f"unless a client is upgraded: {subject}", "Upgrade the client"
         case "halt":
             return (
                 f"from halts of the {topology.workload(subject).role} network",
@@ -72,17 +72,17 @@ def _describe_cause(table: LossTable, cause: Cause) -> tuple[str, str]:
             members = topology.platform.get_service(subject).workloads
             clients = dict.fromkeys(client for member in members for client in list_clients(member))
             action = _advise_on_clients(table, members)
-            return (f"from a software fault of {' or '.join(clients)}", action)
+            return f"from a software fault of {' or '.join(clients)}", action
         case "restart":
-            return ("from planned restarts", f"Add a replica of {subject}")
+            return "from planned restarts", f"Add a replica of {subject}"
         case "overlap":
-            return ("from two failures at once", f"Add a replica of {subject}, or shorten the repairs")
+            return "from two failures at once", f"Add a replica of {subject}, or shorten the repairs"
         case "load":
-            return ("from the usual load, without any failure", f"Add capacity to {subject}")
+            return "from the usual load, without any failure", f"Add capacity to {subject}"
     kind = topology[subject].kind
     spare = "an uplink" if kind == "uplink" else "a replica"
     action = f"Add {spare} that does not depend on {subject}, or shorten its repair time"
-    return (f"from the loss of {kind} {subject}", action)
+    return f"from the loss of {kind} {subject}", action
 
 
 def _advise_on_clients(table: LossTable, members: Sequence[Workload]) -> str:

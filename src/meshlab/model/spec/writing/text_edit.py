@@ -301,9 +301,8 @@ def _find_default(entry: dict[str, Any], key: str) -> Any:
         field = schema.model_fields.get(key.replace("-", "_"))
         if field is None or not isinstance(field.default, str | int | float | None):
             continue
-        if (
-            field.default == 0
-        ):  # It can stand for an unknown amount, which the loader rejects if it is stated.
+        # Zero can stand for an unknown amount, which the loader rejects if it is stated.
+        if field.default == 0:
             continue
         with suppress(ValidationError):
             stated = schema.model_validate(entry | {key: field.default})

@@ -217,7 +217,9 @@ def availability(
 
     def solve(cluster: Topology, names: Sequence[str]) -> dict[str, ServiceAvailability]:
         overloads = _find_overloads(cluster, names)
-        solver = _ServiceSolver(cluster, overloads, samples, seed, top, mission_seconds, objective)
+        solver = _ServiceSolver(
+            cluster, overloads, samples, seed, top, seconds=mission_seconds, objective=objective
+        )
         formulas = structure(cluster, only=names)
         return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
 

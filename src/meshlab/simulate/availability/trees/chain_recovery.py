@@ -115,9 +115,8 @@ def extend_stop(outage: ReplicaOutage) -> Distribution:
 
 def build_restart(topology: Topology, chain: Workload, machine: str) -> ReplicaOutage:
     """Return the outage of a replica whose pod is restarted."""
-    return ReplicaOutage(
-        estimate_recovery(topology, chain, machine), get_distribution(topology, "pod.restart")
-    )
+    stop = get_distribution(topology, "pod.restart")
+    return ReplicaOutage(estimate_recovery(topology, chain, machine), stop)
 
 
 def _get_reliability(component: Component) -> Reliability | None:
@@ -154,9 +153,8 @@ def _iter_outages(
         evicts = (
             chain.evictable and not node_ready(failures, machine.name) and control_plane_available(failures)
         )
-        eviction_s = (
-            get_distribution(topology, "node.grace").mean + get_distribution(topology, "node.toleration").mean
-        )
+        grace_s = get_distribution(topology, "node.grace").mean
+        eviction_s = grace_s + get_distribution(topology, "node.toleration").mean
         start_s = get_distribution(topology, "pod.restart").mean
         yield (
             name,

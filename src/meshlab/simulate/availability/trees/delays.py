@@ -46,9 +46,8 @@ def delay_event(component: str, seconds: int) -> str:
 
 def promotion_seconds(group: ServingGroup) -> int:
     """Return the mean time from the failure of a primary's node until a running operator has promoted a replica."""
-    return round(
-        estimate_detection_seconds(Parameters.defaults()) + (group.profile.failover if group.profile else 0.0)
-    )
+    failover_s = group.profile.failover if group.profile else 0.0
+    return round(estimate_detection_seconds(Parameters.defaults()) + failover_s)
 
 
 def promotion_event(component: str, seconds: int) -> str:

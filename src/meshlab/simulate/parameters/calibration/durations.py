@@ -127,10 +127,8 @@ def fit_durations(measurements: Sequence[MeasuredDuration], prior: DurationPrior
         mu = _refine_grid(mu, weight.sum(axis=1))
         log_sigma = _refine_grid(log_sigma, weight.sum(axis=0))
         weight = _compute_posterior(measurements, prior, mu, log_sigma)
-    median, sigma = (
-        _summarize_marginal(mu, weight.sum(axis=1)),
-        _summarize_marginal(log_sigma, weight.sum(axis=0)),
-    )
+    median = _summarize_marginal(mu, weight.sum(axis=1))
+    sigma = _summarize_marginal(log_sigma, weight.sum(axis=0))
     return DurationPosterior(Distribution.lognormal(median.mid, sigma.mid), median, sigma)
 
 
