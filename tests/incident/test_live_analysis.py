@@ -11,11 +11,8 @@ from fakes.probe_samples import record_leader_failure, write_leader_failure
 from meshlab.commands.incidents.watching import find_changes, render_screen
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.incident.live_analysis.analysis import LiveAnalysis
-from meshlab.incident.live_analysis.status import (
-    build_timeline_without_blackouts,
-    find_blackouts,
-    summarize_state,
-)
+from meshlab.incident.live_analysis.blackouts import build_timeline_without_blackouts, find_blackouts
+from meshlab.incident.live_analysis.status import summarize_state
 from meshlab.incident.record import begin_recording
 from meshlab.model import Topology
 from support.clock import until

@@ -24,12 +24,7 @@ from meshlab.incident.edits.storage import (
 )
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.impact.assessment import require_clear_series
-from meshlab.incident.pipeline import (
-    analyse_files,
-    has_outdated_zones,
-    load_summary,
-    read_incident,
-)
+from meshlab.incident.pipeline import analyse_files, has_outdated_zones, load_summary, read_incident
 from meshlab.incident.record import (
     HEADER_FILE,
     SAMPLES_FILE,

@@ -26,7 +26,7 @@ from meshlab.incident.advise.condition import advise_on_condition, infer_conditi
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.pipeline import analyse_files, analyse_recording
-from meshlab.incident.report.document import CHANGED, read_quotes
+from meshlab.incident.report.quotes import CHANGED, read_quotes
 from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError, Topology
 from support.sample_incidents import get_first_cause, load_recording

@@ -13,11 +13,12 @@ from fakes.sample_evidence import FILES, write_evidence
 from meshlab.base.reporting.blocks import Code
 from meshlab.incident.pipeline import analyse_files, load_summary
 from meshlab.incident.record import Incident
-from meshlab.incident.report.document import Report, read_quotes
+from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MAX_LINES, lines
+from meshlab.incident.report.quotes import read_quotes
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
-from meshlab.views.plots.lanes import render_swimlanes
+from meshlab.views.plots.timeline_rows import render_timeline_rows
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
 from support.log_reports import build_log_report, get_blocks, render_markdown
@@ -41,7 +42,10 @@ def report(folder: Path) -> Report:
 def page(report: Report, folder: Path) -> str:
     return html(
         report,
-        {"lanes": render_swimlanes(report.facts.lanes), "lines": render_log_viewer(lines(folder))},
+        {
+            "findings": render_timeline_rows(report.facts.timeline_rows),
+            "lines": render_log_viewer(lines(folder)),
+        },
         load_viewer_script(),
     )
 
@@ -76,11 +80,11 @@ def test_all_links_resolve_within_page(page: str) -> None:
     assert [link for link in links if link[:1] != "#" or link[1:] not in ids] == []
 
 
-def test_machine_without_logs_has_empty_lane(report: Report, page: str) -> None:
-    (empty_lane,) = [lane for lane in report.facts.lanes if lane.name == "cp-1"]
-    assert (empty_lane.logged, empty_lane.marks) == (None, ())
-    lane = page.partition(">cp-1</text>")[2].partition('class="edge"')[0]
-    assert 'class="none"' in lane
+def test_machine_without_logs_has_empty_row(report: Report, page: str) -> None:
+    (empty_row,) = [row for row in report.facts.timeline_rows if row.name == "cp-1"]
+    assert (empty_row.logged, empty_row.marks) == (None, ())
+    row = page.partition(">cp-1</text>")[2].partition('class="edge"')[0]
+    assert 'class="none"' in row
     assert any("cp-1" in getattr(block, "text", "") for block in get_blocks(report, "files"))
 
 
@@ -150,7 +154,7 @@ def test_page_is_usable_on_phone_and_by_keyboard(page: str, tmp_path: Path) -> N
         tab.on("console", lambda message: problems.append(message.text))
         tab.goto((tmp_path / "night.html").as_uri())
         assert tab.evaluate("document.documentElement.scrollWidth") <= 390
-        tab.locator("svg.lanes a[href='#f1']").press("Enter")
+        tab.locator("svg.timeline a[href='#f1']").press("Enter")
         assert "the disk of cp-2 is slow" in tab.locator("article:target").inner_text()
         log_rows = tab.locator("#said tr")
         all_lines = tab.locator("#said tr").count()

@@ -27,7 +27,7 @@ def to_reading(position: float) -> float:
 class ClockHistory:
     """The chronological positions of one clock's readings across all its streams.
 
-    The log with the most backward jumps is the reference. Sectiones of logs that lack those jumps are assigned
+    The log with the most backward jumps is the reference. Sections of logs that lack those jumps are assigned
     to the nearest reference section.
     """
 

@@ -13,11 +13,7 @@ from meshlab.incident.clocks.readings import ClockHistory
 from meshlab.incident.clocks.records import ClockKey, ClockSegment, Interval, StepWindow
 from meshlab.incident.clocks.solver.agreements import ClockAgreement, build_agreements
 from meshlab.incident.clocks.solver.offsets import close_open_bound, solve_offsets
-from meshlab.incident.clocks.solver.profiles import (
-    SYNCHRONIZED,
-    OffsetProfile,
-    resolve_profile,
-)
+from meshlab.incident.clocks.solver.profiles import SYNCHRONIZED, OffsetProfile, resolve_profile
 from meshlab.incident.clocks.solver.reference_clocks import TRUE_TIME
 from meshlab.incident.clocks.solver.steps import ClockPlacement, find_best_placement
 from meshlab.incident.clocks.streams import MIN_GAP_S, TimestampSection, TimestampStream

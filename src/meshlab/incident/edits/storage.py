@@ -26,12 +26,7 @@ from meshlab.incident.edits.citations import (
 )
 from meshlab.incident.edits.matching import digest_evidence
 from meshlab.incident.edits.model import CitedLine, Edits, EpisodeEdits, StatedCause
-from meshlab.incident.edits.statement import (
-    dump_statement,
-    is_statement,
-    merge_statement,
-    read_statement,
-)
+from meshlab.incident.edits.statement import dump_statement, is_statement, merge_statement, read_statement
 from meshlab.incident.serialization import from_json
 from meshlab.incident.store.folder import EDITS_FILE as EDITS_FILE
 from meshlab.incident.summary.records import Summary

@@ -15,7 +15,8 @@ from typing import Any, Self
 
 from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.incident.collect.observe.samples import read_samples
-from meshlab.incident.live_analysis.status import build_timeline_without_blackouts, summarize_state
+from meshlab.incident.live_analysis.blackouts import build_timeline_without_blackouts
+from meshlab.incident.live_analysis.status import summarize_state
 from meshlab.incident.record import SAMPLES_FILE, TOPOLOGY_FILE
 from meshlab.model.spec import load_stored
 

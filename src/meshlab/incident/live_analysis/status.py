@@ -1,33 +1,25 @@
 """The live status of an incident: unhealthy components, events, causes and advice.
 
 Everything is JSON data, because it is computed and displayed in different processes.
-
-A blackout is a period in which no machine responds. The observer cannot distinguish a cluster outage from the loss of
-its own connection, so blackouts are left out.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
-from itertools import pairwise
 from typing import Any
 
 from meshlab.capacity.advise import Advice
 from meshlab.incident.advise.condition import advise_on_condition, infer_condition_from_recording
 from meshlab.incident.collect.observe.samples import WatchSamples
-from meshlab.incident.collect.observe.timeline_builder import describe_observer_overload, samples_to_timeline
+from meshlab.incident.collect.observe.timeline_builder import describe_observer_overload
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.incident.episodes.grouping import Episode
 from meshlab.incident.episodes.probed import build_probed_signal
+from meshlab.incident.live_analysis.blackouts import find_blackouts, is_blackout_ongoing
 from meshlab.incident.rank.hypotheses import Hypothesis, describe_cause, rank_episode
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import State, Timeline, Topology
 
 MAX_SHOWN_CAUSES = 3
-MIN_BLACKOUT_S = 5.0
-"""A longer time without any response is a blackout. A probe times out after 2 s."""
-BLACKOUT_MARGIN_S = 3.0
-"""Probes are staggered, so single components appear to be down this long before and after a blackout."""
 
 
 def _rank_causes(timeline: Timeline, topology: Topology) -> list[Hypothesis]:
@@ -110,48 +102,3 @@ def _merge_advice(
         [{"do": text, "why": reason} for text, reason in recommended_actions.items()],
         [{"never": text, "why": reason} for text, reason in prohibited_actions.items()],
     )
-
-
-def find_blackouts(samples: WatchSamples) -> tuple[tuple[float, float], ...]:
-    """Return the start and end of each blackout in seconds. One that ends at the horizon is ongoing."""
-    now = samples.horizon  # read once: it scans all samples while the recording is running
-    response_times = sorted(
-        sample.received_at
-        for sample in samples.items
-        if sample.probe == "machine"
-        and sample.outcome in ("answered", "refused")
-        and sample.received_at < now
-    )
-    edges = [0.0, *response_times, now]
-    return tuple((start, end) for start, end in pairwise(edges) if end - start > MIN_BLACKOUT_S)
-
-
-def build_timeline_without_blackouts(samples: WatchSamples, topology: Topology) -> Timeline:
-    """Return the observed timeline without its blackouts. During a blackout, it ends just before that began."""
-    timeline = samples_to_timeline(samples, topology)
-    blackouts = find_blackouts(samples)
-    intervals = timeline.intervals
-    for start, end in blackouts:
-        cut_start = start - BLACKOUT_MARGIN_S
-        cut_end = end + BLACKOUT_MARGIN_S
-        intervals = tuple(
-            replace(interval, start=new_start, end=new_end)
-            for interval in intervals
-            for new_start, new_end in (
-                (interval.start, min(interval.end, cut_start)),
-                (max(interval.start, cut_end), interval.end),
-            )
-            if new_end > new_start
-        )
-    trimmed = replace(timeline, intervals=intervals)
-    return (
-        trimmed.clipped(max(0.0, blackouts[-1][0] - BLACKOUT_MARGIN_S))
-        if is_blackout_ongoing(samples)
-        else trimmed
-    )
-
-
-def is_blackout_ongoing(samples: WatchSamples) -> bool:
-    """Return whether no machine is responding at the end of the samples."""
-    blackouts = find_blackouts(samples)
-    return bool(blackouts) and blackouts[-1][1] == samples.horizon

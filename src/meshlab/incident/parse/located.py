@@ -8,11 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from meshlab.incident.parse.blocks import (
-    ANSI_ESCAPE_PATTERN,
-    LineBlock,
-    clean_line,
-)
+from meshlab.incident.parse.blocks import ANSI_ESCAPE_PATTERN, LineBlock, clean_line
 from meshlab.incident.parse.parsers.interface import LogParser, LogRecord, parse_json_object
 from meshlab.incident.parse.parsers.shapes import CRI_PREFIX, ShapeMatches
 from meshlab.incident.parse.timestamps import ParsedTimestamp

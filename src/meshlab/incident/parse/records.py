@@ -14,12 +14,7 @@ from typing import BinaryIO, NamedTuple
 
 import orjson
 
-from meshlab.incident.parse.blocks import (
-    MAX_LINE_BYTES,
-    SourceLine,
-    clean_line,
-    read_blocks,
-)
+from meshlab.incident.parse.blocks import MAX_LINE_BYTES, SourceLine, clean_line, read_blocks
 from meshlab.incident.parse.located import (
     OBJECT,
     SECTION,

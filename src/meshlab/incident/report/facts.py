@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from meshlab.incident.impact.assessment import IncidentImpact
     from meshlab.incident.record import Incident
     from meshlab.incident.report.comparison import Comparison
-    from meshlab.incident.report.from_logs.lanes import Lane
+    from meshlab.incident.report.from_logs.timeline_rows import TimelineRow
     from meshlab.incident.report.team_clock import TeamClock
 
 
@@ -96,7 +96,7 @@ class ReportFacts:
         The description of each simulation, by its citation.
     trigger
         The change that most likely set off the first cause.
-    comparison, lanes, worst_states, shifts, replicas
+    comparison, timeline_rows, worst_states, shifts, replicas
         The data of the figures.
     """
 
@@ -125,7 +125,7 @@ class ReportFacts:
     details: tuple[Section, ...]
     simulations: Mapping[str, str]
     comparison: Comparison | None = None
-    lanes: tuple[Lane, ...] = ()
+    timeline_rows: tuple[TimelineRow, ...] = ()
     worst_states: Mapping[str, State] = field(default_factory=dict)
     trigger: Statement | None = None
     shifts: tuple[Shift, ...] = ()

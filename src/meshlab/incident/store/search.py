@@ -10,12 +10,7 @@ from meshlab.base.parsing.streams import matching_lines
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.store.events import MAX_RAW_BYTES, SourceFiles
 from meshlab.incident.store.events import StoredRecord as StoredRecord
-from meshlab.incident.store.store import (
-    StoredEntry,
-    is_in,
-    iter_file_ranges,
-    read_joined_batches,
-)
+from meshlab.incident.store.store import StoredEntry, is_in, iter_file_ranges, read_joined_batches
 
 if TYPE_CHECKING:
     import numpy as np

@@ -12,8 +12,8 @@ from matplotlib.figure import Figure
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.interface import IncidentFinding
-from meshlab.incident.report.from_logs.lanes import Axis
 from meshlab.incident.report.from_logs.summary import brief, seconds
+from meshlab.incident.report.from_logs.timeline_rows import Axis
 from meshlab.views.plots.axes import (
     choose_tick_interval,
     collect_legend,

@@ -16,9 +16,9 @@ from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewe
 from meshlab.views.plots.failed_requests import has_failed_requests, plot_failed_requests
 from meshlab.views.plots.incident_overview import plot_overview
 from meshlab.views.plots.lag import plot_lags
-from meshlab.views.plots.lanes import render_swimlanes
 from meshlab.views.plots.replay import plot_replay_diagrams, plot_replay_states
 from meshlab.views.plots.shifts import plot_shifts
+from meshlab.views.plots.timeline_rows import render_timeline_rows
 from meshlab.views.topology.plot import plot_topology
 
 PRINT_WIDTH_INCHES = 8.5
@@ -68,8 +68,8 @@ def render_report_page(report: Page, images: Mapping[str, bytes]) -> str:
     folder = report.evidence.parent if report.evidence else None
     log_data = lines(folder) if folder and (folder / ENTRIES_FILE).exists() else {}
     figures: dict[str, bytes | str] = {**images, "lines": render_log_viewer(log_data) if log_data else ""}
-    if isinstance(report, Report) and report.facts.lanes:
-        figures["lanes"] = render_swimlanes(report.facts.lanes)
+    if isinstance(report, Report) and report.facts.timeline_rows:
+        figures["findings"] = render_timeline_rows(report.facts.timeline_rows)
     return html(report, figures, load_viewer_script() if log_data else "")
 
 

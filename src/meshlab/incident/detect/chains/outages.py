@@ -20,13 +20,7 @@ from meshlab.incident.detect.interface import (
     get_float,
     get_int,
 )
-from meshlab.model.chains.states import (
-    MIN_LIMIT_S,
-    STEADY_GROWTH,
-    Reading,
-    ReplicaState,
-    StateInterval,
-)
+from meshlab.model.chains.states import MIN_LIMIT_S, STEADY_GROWTH, Reading, ReplicaState, StateInterval
 from meshlab.model.states import State
 from meshlab.model.tables.fork_readiness import find_fork_at
 

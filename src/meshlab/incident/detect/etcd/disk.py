@@ -6,12 +6,7 @@ from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts, split_bursts
 from meshlab.incident.detect.etcd.leaders import list_leader_terms
 from meshlab.incident.detect.formatting import format_count, format_occurrences
-from meshlab.incident.detect.interface import (
-    Evidence,
-    IncidentFinding,
-    deduplicate_rows,
-    get_time_span,
-)
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows, get_time_span
 
 ELECTION_WINDOW_S = 10.0
 """An election caused by a stalled leader completes within a few election timeouts (1 s each on Talos)."""

@@ -22,7 +22,6 @@ from meshlab.incident.report.formatting import to_sentence
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.content import Entry, limited
-from meshlab.incident.report.from_logs.lanes import Lane
 from meshlab.incident.report.from_logs.replicas import format_time, list_outages
 from meshlab.incident.report.from_logs.summary import (
     Times,
@@ -33,6 +32,7 @@ from meshlab.incident.report.from_logs.summary import (
     numbers,
     offset,
 )
+from meshlab.incident.report.from_logs.timeline_rows import TimelineRow
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.savings import MISMATCH_NOTE, tabulate_savings
 from meshlab.incident.store.events import format_rfc3339
@@ -44,7 +44,7 @@ from meshlab.incident.summary.records import Summary
 
 MAX_ENTRIES = 15
 _TIMELINE = Figure(
-    "lanes",
+    "findings",
     "Findings over time (UTC)",
     "Numbers refer to the findings below. An arrow means that no end was logged."
     " A thin line spans a component's log records; outside it, the state is unknown.",
@@ -56,7 +56,7 @@ def list_detail_sections(
     summary: Summary,
     impacts: Sequence[Impact],
     simulation: CauseSimulation | NotSimulated,
-    lanes: Sequence[Lane],
+    timeline_rows: Sequence[TimelineRow],
 ) -> tuple[Section, ...]:
     times = Times(summary)
     findings = numbered(summary)
@@ -88,7 +88,7 @@ def list_detail_sections(
         Section("Chain replicas", _describe_replicas(summary), anchor="replicas"),
         *(list_probe_sections(incident.topology, recording) if recording else ()),
         Section("Series that changed", _describe_shifts(summary)),
-        Section("Findings over time", (_TIMELINE,) * any(lane.logged or lane.marks for lane in lanes)),
+        Section("Findings over time", (_TIMELINE,) * any(row.logged or row.marks for row in timeline_rows)),
         Section("Findings", _list_findings(findings, times, changes=False)),
         Section("Changes and commands", changes),
         *(Section(title, convert_entries(limited(entries, MAX_ENTRIES))) for title, entries in lists.items()),

@@ -39,7 +39,6 @@ from meshlab.incident.report.episode.replay import (
 from meshlab.incident.report.facts import WRITTEN, Milestone, ReportFacts
 from meshlab.incident.report.from_logs.changes import get_trigger, list_capture_warnings
 from meshlab.incident.report.from_logs.content import quote_unexplained, shifts
-from meshlab.incident.report.from_logs.lanes import build_lanes
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
     Times,
@@ -52,6 +51,7 @@ from meshlab.incident.report.from_logs.summary import (
     read,
     seconds,
 )
+from meshlab.incident.report.from_logs.timeline_rows import build_timeline_rows
 from meshlab.incident.report.headline import describe_impact
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.team_clock import TeamClock
@@ -81,7 +81,7 @@ def collect_facts(
     episode = limit_to_episode(incident, summary)
     assessment = assess_impact(incident, summary)
     impacts = assessment.services
-    lanes = build_lanes(summary, list(numbered(summary).items()))
+    timeline_rows = build_timeline_rows(summary, list(numbered(summary).items()))
     recording = incident.recorded_timeline
     milestones = list_milestones(incident, summary, impacts)
     replayed = simulation if isinstance(simulation, CauseSimulation) else None
@@ -127,10 +127,10 @@ def collect_facts(
         ),
         unexplained=tuple(quote_unexplained(summary.selected)),
         actions=list_actions(incident, summary, simulation),
-        details=list_detail_sections(incident, summary, impacts, simulation, lanes),
+        details=list_detail_sections(incident, summary, impacts, simulation, timeline_rows),
         simulations=replayed.descriptions if replayed else {},
         comparison=replayed.comparison if replayed else None,
-        lanes=lanes,
+        timeline_rows=timeline_rows,
         replicas=select_plotted_replicas(summary),
         shifts=tuple(shifts(summary)),
         worst_states=find_worst_states(episode),

@@ -8,11 +8,7 @@ from typing import Any, NamedTuple
 from meshlab.incident.parse.parsers.classifier import normalize_level
 from meshlab.incident.parse.parsers.interface import Item
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.incident.parse.timestamps import (
-    ParsedTimestamp,
-    make_yearless_timestamp,
-    parse_iso_timestamp,
-)
+from meshlab.incident.parse.timestamps import ParsedTimestamp, make_yearless_timestamp, parse_iso_timestamp
 
 _LEVELS = ("error", "warn", "info", "verbose", "debug", "trace")
 _JSON_KEYS = {"context", "error", "level", "message", "module", "timestamp"}

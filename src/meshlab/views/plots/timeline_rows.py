@@ -1,6 +1,6 @@
-"""Draw the findings of an incident as a responsive SVG swimlane chart.
+"""Draw the findings of an incident as a responsive SVG timeline.
 
-Each lane is a horizontal band with one marker per finding. Long periods without events are compressed into
+Each row is a horizontal band with one marker per finding. Long periods without events are compressed into
 narrow gaps. Positions are percentages, so text keeps its size when the page is resized.
 """
 
@@ -10,59 +10,56 @@ from html import escape
 
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
-from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
-from meshlab.views.plots.axes import (
-    choose_tick_interval,
-    list_ticks,
-)
+from meshlab.incident.report.from_logs.timeline_rows import Axis, Mark, TimelineRow
+from meshlab.views.plots.axes import choose_tick_interval, list_ticks
 from meshlab.views.style import STATE_STYLES
 
-HEADER_PX, LABEL_PX, ROW_PX, PADDING_PX = 34, 17, 22, 8
-"""Heights of the time axis, a lane's label, a row of markers and the padding below a lane."""
+HEADER_PX, LABEL_PX, LEVEL_PX, PADDING_PX = 34, 17, 22, 8
+"""Heights of the time axis, a row's label, a level of markers and the padding below a row."""
 MIN_BAR_FRACTION = 0.075
 """The fraction of a phone's width needed for a finding's number. Shorter findings are drawn as dots."""
-MAX_ROWS = 5
+MAX_LEVELS = 5
 CHAR_FRACTION = 0.018
 """The width of a character as a fraction of a phone's width."""
 
 
-def render_swimlanes(lanes: Sequence[Lane]) -> str:
+def render_timeline_rows(rows: Sequence[TimelineRow]) -> str:
     """Return the chart as SVG. Each marker shows its finding's number and links to it."""
     axis = Axis(
-        (time for lane in lanes for mark in lane.marks for time in (mark.start, mark.end)),
-        (time for lane in lanes if lane.logged for time in lane.logged),
+        (time for row in rows for mark in row.marks for time in (mark.start, mark.end)),
+        (time for row in rows if row.logged for time in row.logged),
     )
     elements = []
     top = HEADER_PX
-    for lane in lanes:
-        markup, height = _render_lane(lane, axis, top)
+    for row in rows:
+        markup, height = _render_row(row, axis, top)
         elements += markup
         top += height
     return (
-        f'<svg class="lanes" width="100%" height="{top}" role="group" aria-label="Timeline of findings">'
+        f'<svg class="timeline" width="100%" height="{top}" role="group" aria-label="Timeline of findings">'
         f"{''.join([*_render_axis(axis, top), *elements])}</svg>"
     )
 
 
-def _render_lane(lane: Lane, axis: Axis, top: int) -> tuple[list[str], int]:
-    """Return a lane's SVG elements and height. Overlapping markers go on separate rows."""
-    row_ends: list[float] = []
-    first_row_top = top + LABEL_PX
-    elements = [f'<text class="name" x="0" y="{top + LABEL_PX - 5}">{_escape_text(lane.name)}</text>']
+def _render_row(row: TimelineRow, axis: Axis, top: int) -> tuple[list[str], int]:
+    """Return a row's SVG elements and height. Overlapping markers go on separate levels."""
+    level_ends: list[float] = []
+    first_level_top = top + LABEL_PX
+    elements = [f'<text class="name" x="0" y="{top + LABEL_PX - 5}">{_escape_text(row.name)}</text>']
     marks = []
-    for mark in sorted(lane.marks, key=lambda mark: mark.start):
+    for mark in sorted(row.marks, key=lambda mark: mark.start):
         start = axis(mark.start)
         end = axis(mark.end)
-        row = next((n for n, row_end in enumerate(row_ends) if row_end <= start), len(row_ends))
-        if row == MAX_ROWS:
-            marks.append(_render_overflow_tick(mark, start, first_row_top + (MAX_ROWS - 1) * ROW_PX))
+        level = next((n for n, level_end in enumerate(level_ends) if level_end <= start), len(level_ends))
+        if level == MAX_LEVELS:
+            marks.append(_render_overflow_tick(mark, start, first_level_top + (MAX_LEVELS - 1) * LEVEL_PX))
             continue
-        row_ends[row : row + 1] = [max(end, start + MIN_BAR_FRACTION) + 0.005]
-        marks.append(_render_marker(mark, start, end, first_row_top + row * ROW_PX))
-    height = LABEL_PX + max(len(row_ends), 1) * ROW_PX + PADDING_PX
-    middle = first_row_top + ROW_PX // 2
-    if lane.logged:
-        x1, x2 = (_format_percent(axis(time)) for time in lane.logged)
+        level_ends[level : level + 1] = [max(end, start + MIN_BAR_FRACTION) + 0.005]
+        marks.append(_render_marker(mark, start, end, first_level_top + level * LEVEL_PX))
+    height = LABEL_PX + max(len(level_ends), 1) * LEVEL_PX + PADDING_PX
+    middle = first_level_top + LEVEL_PX // 2
+    if row.logged:
+        x1, x2 = (_format_percent(axis(time)) for time in row.logged)
         elements.append(f'<line class="heard" x1="{x1}" x2="{x2}" y1="{middle}" y2="{middle}"/>')
     elif not marks:
         elements.append(f'<text class="none" x="0" y="{middle + 4}">no log data</text>')
@@ -74,7 +71,7 @@ def _render_marker(mark: Mark, start: float, end: float, top: int) -> str:
     """Return a labelled bar, or a dot if the bar would be too short for its number."""
     style = STATE_STYLES[mark.state] if mark.state else None
     fill, text_colour = (style.colour, style.text) if style else ("var(--paper)", "var(--ink)")
-    middle = top + ROW_PX // 2
+    middle = top + LEVEL_PX // 2
     if end - start < MIN_BAR_FRACTION:
         return _link_to_finding(
             mark,
@@ -83,7 +80,7 @@ def _render_marker(mark: Mark, start: float, end: float, top: int) -> str:
             f"{mark.number}</text>",
         )
     label = " ".join(filter(None, [str(mark.number), str(mark.state or ""), "→" * mark.open]))
-    box = f'x="{_format_percent(start)}" y="{top + 2}" width="{_format_percent(end - start)}" height="{ROW_PX - 4}"'
+    box = f'x="{_format_percent(start)}" y="{top + 2}" width="{_format_percent(end - start)}" height="{LEVEL_PX - 4}"'
     return _link_to_finding(
         mark,
         f'<rect {box} rx="3" fill="{fill}"/><svg {box}><text x="7" y="13" fill="{text_colour}">{label}</text></svg>',
@@ -91,9 +88,9 @@ def _render_marker(mark: Mark, start: float, end: float, top: int) -> str:
 
 
 def _render_overflow_tick(mark: Mark, position: float, top: int) -> str:
-    """Return an unnumbered tick for a finding that fits on no row."""
+    """Return an unnumbered tick for a finding that fits on no level of its row."""
     x = _format_percent(position)
-    return _link_to_finding(mark, f'<line x1="{x}" x2="{x}" y1="{top}" y2="{top + ROW_PX}"/>')
+    return _link_to_finding(mark, f'<line x1="{x}" x2="{x}" y1="{top}" y2="{top + LEVEL_PX}"/>')
 
 
 def _link_to_finding(mark: Mark, markup: str) -> str:

@@ -1,4 +1,4 @@
-"""Tests of the swimlane chart and its time axis, which skips long idle periods."""
+"""Tests of the timeline of findings and its time axis, which skips long idle periods."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
+from meshlab.incident.report.from_logs.timeline_rows import Axis, Mark, TimelineRow
 from meshlab.model.states import State
-from meshlab.views.plots.lanes import MAX_ROWS, render_swimlanes
+from meshlab.views.plots.timeline_rows import MAX_LEVELS, render_timeline_rows
 
 DAY = 86_400.0
 TIMESTAMPS = st.lists(st.floats(0, 1e9), min_size=1, max_size=30)
@@ -42,13 +42,13 @@ def test_axis_is_monotonic(moments: list[float], around: list[float]) -> None:
 
 def test_simultaneous_marks_are_capped_but_linked() -> None:
     marks = tuple(Mark(n, f"change {n}", 5.0, 5.0, False, None) for n in range(1, 101))
-    svg = render_swimlanes([Lane("changes", None, marks)])
+    svg = render_timeline_rows([TimelineRow("changes", None, marks)])
     assert svg.count("<a ") == 100
-    assert svg.count("<circle") == MAX_ROWS
+    assert svg.count("<circle") == MAX_LEVELS
 
 
 def test_log_text_is_escaped() -> None:
     mark = Mark(1, '"><script>alert(1)</script>', 0.0, 60.0, True, State.DEGRADED)
-    svg = render_swimlanes([Lane("<b>cp-1", (0.0, 60.0), (mark,))])
+    svg = render_timeline_rows([TimelineRow("<b>cp-1", (0.0, 60.0), (mark,))])
     assert "<script" not in svg and "<b>" not in svg and '"">' not in svg
     assert "1 degraded →" in svg

@@ -1,4 +1,4 @@
-"""The timeline figure of imported logs: a lane per component, and an axis that skips periods without events."""
+"""The timeline figure of imported logs: a row per component, and an axis that skips periods without events."""
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
@@ -10,7 +10,7 @@ from meshlab.incident.report.from_logs.summary import period, seconds
 from meshlab.incident.summary.records import Summary
 from meshlab.model.states import State
 
-MAX_LANES = 24
+MAX_ROWS = 24
 MAX_GAPS = 4
 GAP_RATIO = 4.0
 """A gap is skipped if it is this many times as long as all shorter gaps together."""
@@ -19,7 +19,7 @@ MARGIN_SHARE = 0.04
 
 
 class Mark(NamedTuple):
-    """A numbered finding in a lane, in Unix seconds. `open` means that no end was logged."""
+    """A numbered finding in a row, in Unix seconds. `open` means that no end was logged."""
 
     number: int
     text: str
@@ -29,7 +29,7 @@ class Mark(NamedTuple):
     state: State | None
 
 
-class Lane(NamedTuple):
+class TimelineRow(NamedTuple):
     """One component: the period that its log records cover, and its findings."""
 
     name: str
@@ -37,8 +37,10 @@ class Lane(NamedTuple):
     marks: tuple[Mark, ...]
 
 
-def build_lanes(summary: Summary, findings: Sequence[tuple[int, IncidentFinding]]) -> tuple[Lane, ...]:
-    """Return the lanes: changes, then components in the order of their first finding, then those without any.
+def build_timeline_rows(
+    summary: Summary, findings: Sequence[tuple[int, IncidentFinding]]
+) -> tuple[TimelineRow, ...]:
+    """Return the rows: changes, then components in the order of their first finding, then those without any.
 
     A component without findings is drawn empty, not as healthy.
     """
@@ -55,11 +57,12 @@ def build_lanes(summary: Summary, findings: Sequence[tuple[int, IncidentFinding]
     for name in (*members, *summary.silent):
         marks_by_name.setdefault(name, [])
     result = [
-        Lane(name, _get_logged_period(summary, name), tuple(marks)) for name, marks in marks_by_name.items()
+        TimelineRow(name, _get_logged_period(summary, name), tuple(marks))
+        for name, marks in marks_by_name.items()
     ]
-    omitted = len(result) - MAX_LANES
-    more = (Lane(f"and {omitted} more", None, ()),) if omitted > 0 else ()
-    return (*result[:MAX_LANES], *more)
+    omitted = len(result) - MAX_ROWS
+    more = (TimelineRow(f"and {omitted} more", None, ()),) if omitted > 0 else ()
+    return (*result[:MAX_ROWS], *more)
 
 
 def _get_logged_period(summary: Summary, name: str) -> tuple[float, float] | None:
