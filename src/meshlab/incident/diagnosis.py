@@ -89,7 +89,7 @@ def diagnose(
     bursts = uncited(findings, baseline, within)
     capture = subjects.capture
     logged = [finding for finding in findings if finding not in probed]
-    classified_signals = signals(logged, bursts, evidence, subjects, baseline, within[1])
+    classified_signals = signals(logged, bursts, evidence, subjects, baseline, until=within[1])
     if recording:
         classified_signals = add_probed_signals(classified_signals, probed, recording)
     classified_signals = [refute_by_progress(signal, replicas) for signal in classified_signals]

@@ -451,6 +451,7 @@ def _analyse(
 
     tables = [name for name, counts in ingested.tallies.items() if TABLE_FORMAT in counts.formats]
     is_cut = within[1] < capture.at
+    failing_logs = [] if is_cut else digest_failing_logs(logs, readings, replicas, failing)
     document = {
         **_summarize_evidence(ingested, base_incident, evidence, all_findings, has_spec),
         **diagnosis,
@@ -459,11 +460,10 @@ def _analyse(
         "monitored_states": [state.to_dict() for state in monitored],
         "scraped_pods": list_scraped_pods(evidence),
         "clock_warnings": [*ingested.zone_warnings, *list_offset_warnings(readings, ingested.clocks, tables)],
-        "failing_logs": [] if is_cut else digest_failing_logs(logs, readings, replicas, failing),
+        "failing_logs": failing_logs,
     }
-    summary = add_changes(
-        from_json(Summary, document), objects, all_evidence, ingested.sources, earlier, focus
-    )
+    summary = from_json(Summary, document)
+    summary = add_changes(summary, objects, all_evidence, ingested.sources, baseline=earlier, focus=focus)
     summary = add_entries(select(summary, at=at), ingested, alerts)
     named_rows = _resolve_member_ids(evidence, samples)
     if samples:

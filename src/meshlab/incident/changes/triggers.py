@@ -109,12 +109,14 @@ def add_changes(
 def _describe(change: ObjectChange) -> Change:
     label = format_object(change.key)
     is_sentence = change.action == "upgrade" and not change.differences  # A logged one names its program.
+    text = change.text if is_sentence else f"{label} {change.text}"
+    differences = tuple(difference._asdict() for difference in change.differences)
     return Change(
         at=None if change.at is None else format_rfc3339(change.at),
         action=change.action,
         object=label,
-        text=change.text if is_sentence else f"{label} {change.text}",
-        differences=tuple(difference._asdict() for difference in change.differences),
+        text=text,
+        differences=differences,
         undo=change.undo,
         undo_note=change.undo_note,
         proof=(change.source,) if change.source else (),

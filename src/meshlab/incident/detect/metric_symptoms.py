@@ -139,7 +139,8 @@ def detect_false_alerts(evidence: Evidence) -> Iterator[IncidentFinding]:
         if _DOWN_ALERT_PATTERN.search(name) and scrapes and all(one.keys.get("low") for one in scrapes):
             text = f"the alert {name} fires although all {len(scrapes)} targets of {job} are up"
             text += ": check its expression"
-            yield build_finding(FALSE_ALARM_KIND, job, text, [row], row, *scrapes)
+            cited_rows = (row, *scrapes)
+            yield build_finding(FALSE_ALARM_KIND, job, text, [row], *cited_rows)
 
 
 FALSE_ALARM_KIND = "false-alarm"

@@ -232,10 +232,7 @@ class EpisodeEditor:
         # A finding about a pair of machines has the component "a--b".
         known |= {name for finding in incident.findings for name in finding.component.split("--")}
         known |= {check.name for check in self.summary.capture.checks}
-        known |= {
-            *self.summary.components,
-            *(name for cause in self.causes for name in cause.components),
-        }
+        known |= {*self.summary.components, *(name for cause in self.causes for name in cause.components)}
         for name in (name for name in names if name not in known):
             suggestions = suggest_names(name, known)
             hint = (

@@ -17,13 +17,13 @@ def build_probed_signal(finding: IncidentFinding, recording: Timeline) -> Signal
     end = midpoint(finding.end) if finding.end else (recording.epoch or 0.0) + recording.horizon
     file = finding.proof[0].rpartition(":")[0] if finding.proof else ""
     return Signal(
-        midpoint(finding.start),
-        end,
-        file,
-        "",
-        finding.component,
-        max(len(finding.proof), 1),
-        finding,
+        start=midpoint(finding.start),
+        last=end,
+        file=file,
+        program="",
+        component=finding.component,
+        count=max(len(finding.proof), 1),
+        finding=finding,
         resolved=bool(finding.end),
         resolution=_RECOVERED if finding.end else finding.text,
         probed=True,

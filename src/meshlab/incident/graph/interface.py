@@ -92,7 +92,7 @@ def explain(
 ) -> Explanation:
     """Return an explanation by a built-in fault. The role defaults to that of the fault."""
     fault = FAULTS[fault_id]
-    return Explanation(fault, role or fault.role, lines, source, detail, caveat)
+    return Explanation(fault, role or fault.role, lines, source, detail=detail, caveat=caveat)
 
 
 @dataclass(frozen=True, eq=False)

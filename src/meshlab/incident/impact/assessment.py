@@ -366,10 +366,10 @@ def _iter_monitored_spans(summary: Summary) -> Iterator[tuple[str, Span]]:
             monitored.start,
             monitored.end,
             Source(monitored.source),
-            tuple(monitored.proof),
-            monitored.resolution_s / 2,
-            monitored.resolution_s,
-            monitored.has_ended,
+            proof=tuple(monitored.proof),
+            margin_s=monitored.resolution_s / 2,
+            resolution_s=monitored.resolution_s,
+            has_ended=monitored.has_ended,
         )
         yield monitored.service, span
 
@@ -379,10 +379,15 @@ def _list_probed_spans(recording: Timeline, service: str) -> list[Span]:
     epoch = recording.epoch or 0.0
 
     def convert(interval: Interval) -> Span:
-        has_ended = interval.end < recording.horizon - 1e-6
-        start, end, margin_s = epoch + interval.start, epoch + interval.end, interval.uncertainty
         return Span(
-            interval.state, start, end, Source.PROBES, interval.evidence, margin_s, 2 * margin_s, has_ended
+            interval.state,
+            epoch + interval.start,
+            epoch + interval.end,
+            Source.PROBES,
+            proof=interval.evidence,
+            margin_s=interval.uncertainty,
+            resolution_s=2 * interval.uncertainty,
+            has_ended=interval.end < recording.horizon - 1e-6,
         )
 
     return list(map(convert, recording.get_intervals(service)))

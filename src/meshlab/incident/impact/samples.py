@@ -100,7 +100,13 @@ def _join_samples(name: str, labels: Mapping[str, str], samples: Sequence[_Sampl
     conflicting_files = tuple(dict.fromkeys(place.rpartition(":")[0] for place in places))
     times, values, all_places, units = zip(*sorted(by_time.values()), strict=True)
     return SampledSeries(
-        name, labels, np.array(times), np.array(values), all_places, any(units), conflicting_files
+        name,
+        labels,
+        np.array(times),
+        np.array(values),
+        all_places,
+        is_per_second=any(units),
+        conflicting_files=conflicting_files,
     )
 
 

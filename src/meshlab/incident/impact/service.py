@@ -355,7 +355,9 @@ class Impact:
         if self.requests.is_estimated:
             return f"about {format_requests(count)} requests failed at the spec's peak rate"
         is_probed = self.requests.compute_share(self.requests.probed)
-        bound = "at least " if not self.is_fully_measured else "about " if is_probed else ""
+        bound = "about " if is_probed else ""
+        if not self.is_fully_measured:
+            bound = "at least "
         basis = ", at the usual traffic where only probes show them" if is_probed else ""
         return f"{bound}{format_requests(count)} requests failed{basis}"
 

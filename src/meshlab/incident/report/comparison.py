@@ -227,7 +227,15 @@ def compare(
     seen = apply_requests(prediction, (compared.course for compared in requests.values()))
     prediction = replace(prediction, services=seen.services)
     has_packet_loss = any(fault.loss for fault in replay.scenario.faults)
-    return Comparison(impact, prediction, observed, predicted, tuple(symptoms), requests, has_packet_loss)
+    return Comparison(
+        impact,
+        prediction,
+        observed,
+        predicted,
+        tuple(symptoms),
+        requests=requests,
+        has_packet_loss=has_packet_loss,
+    )
 
 
 def _keep_unmeasured(impact: Impact) -> Impact:

@@ -41,11 +41,7 @@ def build_report(facts: ReportFacts) -> Report:
     heading_lines = 1.5 * estimate_lines(title, width=LINE_WIDTH / 1.8) + estimate_lines(subtitle)
     pages = build_main_pages(facts, timeline, heading_lines)
     about = Sentence(f"{facts.subtitle}. Times are in UTC, unless a table names another zone.")
-    appendix = (
-        Section("About the evidence", (about,), anchor="about"),
-        *pages.continuations,
-        *facts.details,
-    )
+    appendix = (Section("About the evidence", (about,), anchor="about"), *pages.continuations, *facts.details)
     all_sections = (*pages.sections, *(section for section in appendix if section.blocks))
     report = Report(title, subtitle, all_sections, facts, timeline, main_count=len(pages.sections))
     report = replace(anonymize_accounts(report, incident.rows), title=title)

@@ -72,9 +72,7 @@ _DETERMINER_PATTERN = re.compile(r"(?:The|An?|Both|All|One|Two|Three|Our|No|Some
 
 
 def collect_facts(
-    incident: Incident,
-    summary: Summary,
-    simulation: CauseSimulation | NotSimulated | None = None,
+    incident: Incident, summary: Summary, simulation: CauseSimulation | NotSimulated | None = None
 ) -> ReportFacts:
     """Return the facts of a stored incident and its diagnosis. `simulation` is computed if it is not given."""
     simulation = simulation or simulate_cause(incident, summary)
@@ -139,9 +137,7 @@ def collect_facts(
 
 
 def list_actions(
-    incident: Incident,
-    summary: Summary,
-    simulation: CauseSimulation | NotSimulated,
+    incident: Incident, summary: Summary, simulation: CauseSimulation | NotSimulated
 ) -> tuple[Action, ...]:
     """Return the advice for the first cause, then the changes that saved most of the loss in its replay."""
     trigger = get_trigger(summary)

@@ -311,13 +311,21 @@ def _list_ends(impact: Impact, failures: Sequence[Span]) -> Iterator[Milestone]:
     if down and not impact.dependency:
         first, last = down[0], down[-1]
         text = f"{name} began to give stale answers" if first.is_stale else f"{name} became unavailable"
-        yield Milestone(first.start, IMPACT, text, first.proof[:1], first.margin_s, first.margin_s)
+        yield Milestone(
+            first.start, IMPACT, text, first.proof[:1], earlier_s=first.margin_s, later_s=first.margin_s
+        )
         if last.has_ended:
             stored = f"the outage of {name} ended"
             text = f"{name} began to recover" if has_tail else stored
             text = f"{name} gave current answers again" if last.is_stale else text
             yield Milestone(
-                last.end, RECOVERY, text, last.proof[-1:], last.margin_s, last.margin_s, stored_text=stored
+                last.end,
+                RECOVERY,
+                text,
+                last.proof[-1:],
+                earlier_s=last.margin_s,
+                later_s=last.margin_s,
+                stored_text=stored,
             )
     if not down or start.start < down[0].start - margin_s:
         yield Milestone(start.start, IMPACT, f"requests to {name} began to fail", start.proof[:1])

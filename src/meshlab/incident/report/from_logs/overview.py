@@ -172,7 +172,9 @@ def _add_logs(summary: Summary, items: Sequence[_Item]) -> list[_Item]:
     }
     added = []
     for digest in sorted(digests, key=lambda digest: digest not in own):
-        rank = 5 if digest not in own else _REQUIRED if digest.is_replica else 3
+        rank = 5
+        if digest in own:
+            rank = _REQUIRED if digest.is_replica else 3
         for entry in (_shorten(entry, LOG_LENGTH) for entry in describe_log(digest)):
             if _get_words(entry) not in quoted:
                 added.append(_Item("log", entry, rank))

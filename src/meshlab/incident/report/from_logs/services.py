@@ -52,20 +52,23 @@ def summarize_services(summary: Summary) -> list[dict[str, Any]]:
     names = map_services(summary)
     affected = {names[outage.states[0].workload] for outage in list_outages(summary)} & specs.keys()
     states = derive_service_states(summary)
-    return [
-        {
-            "service": spec.name if (spec := specs[one.service]) else one.service,
-            "workload": one.service,
-            "verdict": "unavailable" if one.periods else "followed" if one.has_served else "unknown",
-            "at_least_s": one.at_least_s or None,
-            "end_seen": not one.is_ongoing if one.periods else None,
-            "replicas": states[one.service].replica_count,
-            "needed": states[one.service].needed,
-            "in_spec": bool(specs[one.service]),
+    services = []
+    for impact in (one for one in assess_monitored(summary) if one.service in affected):
+        spec = specs[impact.service]
+        service = {
+            "service": spec.name if spec else impact.service,
+            "workload": impact.service,
+            "verdict": "followed" if impact.has_served else "unknown",
+            "at_least_s": impact.at_least_s or None,
+            "end_seen": None,
+            "replicas": states[impact.service].replica_count,
+            "needed": states[impact.service].needed,
+            "in_spec": bool(spec),
         }
-        for one in assess_monitored(summary)
-        if one.service in affected
-    ]
+        if impact.periods:
+            service |= {"verdict": "unavailable", "end_seen": not impact.is_ongoing}
+        services.append(service)
+    return services
 
 
 def describe_services(summary: Summary) -> Iterator[Entry]:
@@ -76,7 +79,7 @@ def describe_services(summary: Summary) -> Iterator[Entry]:
     for impact in (one for one in assess_monitored(summary) if one.service not in measured):
         if service := chains.get(impact.service):
             name = f"Service {service['service']}"
-            text = f"{name} {'was ' * bool(impact.periods)}{impact.text}"
+            text = f"{name} was {impact.text}" if impact.periods else f"{name} {impact.text}"
             if service["verdict"] == "unknown":
                 text = f"the evidence does not show whether {name} served"
             basis = "it needs" if service["in_spec"] else "assuming it needs"

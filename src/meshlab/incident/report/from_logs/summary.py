@@ -105,7 +105,8 @@ def covered(summary: Summary) -> str:
         return "no usable timestamps"
     start = _find_start(summary)
     length = humanize_duration(seconds(summary.end) - seconds(start))
-    length += "; limited to the requested period" * bool(summary.cut)
+    if summary.cut:
+        length += "; limited to the requested period"
     return f"{start[:10]} {start[11:19]} to {Times(summary)(summary.end)} UTC ({length})"
 
 
@@ -114,9 +115,8 @@ def read(summary: Summary) -> str:
     files = summary.files
     lines = sum(file.lines - file.blank for file in files)
     formats = join_names(sorted({name for file in files for name in file.formats}))
-    return f"{format_count(len(files), 'file')}, {format_count(lines, 'line')}" + (
-        f" ({formats})" if formats else ""
-    )
+    counts = f"{format_count(len(files), 'file')}, {format_count(lines, 'line')}"
+    return f"{counts} ({formats})" if formats else counts
 
 
 def clock_lines(clocks: Sequence[Clock], options: str = "--zone and --year") -> Iterator[str]:

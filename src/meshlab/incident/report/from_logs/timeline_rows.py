@@ -50,7 +50,7 @@ def build_timeline_rows(
         if finding.began:
             start = seconds(finding.began)
             end = seconds(finding.ended) if finding.ended else max(last, start)
-            mark = Mark(number, finding.text, start, end, not finding.ended, finding.state)
+            mark = Mark(number, finding.text, start, end, open=not finding.ended, state=finding.state)
             name = finding.details.get("replica") or finding.component
             marks_by_name.setdefault(name, []).append(mark)
     members = [name for group in summary.members for name in (*group.voters, *group.learners)]
