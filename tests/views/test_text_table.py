@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 
 import pytest
+from rich.cells import cell_len
 
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
@@ -131,3 +132,25 @@ def test_wrapped_table_is_the_same_in_a_kernel(monkeypatch) -> None:
     expected = text_table(*table)
     monkeypatch.setattr("builtins.get_ipython", type("ZMQInteractiveShell", (), {}), raising=False)
     assert text_table(*table) == expected
+
+
+@pytest.mark.parametrize("name", ["東京の拠点", "rack 🔥", "cafe\N{COMBINING ACUTE ACCENT}"])
+def test_columns_align_after_wide_and_combining_characters(name: str) -> None:
+    text = text_table("", ["site", "state"], [[name, "down"], ["dc-1", "down"]], 80)
+    _, rule, *rows = text.splitlines()
+    assert rows[0].startswith(name)
+    assert [cell_len(row.removesuffix("down")) for row in rows] == [len(rule) - len("state")] * 2
+
+
+@pytest.mark.parametrize("width", [12, 30, 45])
+def test_wide_characters_wrap_within_the_width_and_none_is_lost(width: int) -> None:
+    reason = "電源が落ちました 東京の拠点からの応答がありません 復旧を待っています"
+    text = text_table("", ["site", "reason"], [["dc-1", reason]], width)
+    assert max(map(cell_len, text.splitlines())) <= width
+    assert "".join(text.split()).endswith(reason.replace(" ", ""))
+
+
+@pytest.mark.parametrize("name", ["", "\N{COMBINING ACUTE ACCENT} \N{COMBINING ACUTE ACCENT}"])
+def test_a_column_without_visible_text_does_not_prevent_wrapping(name: str) -> None:
+    assert text_table("", ["", ""], [["", "word " * 10]], 20).count("word") == 10
+    assert text_table("", ["", "", ""], [["a", name, "word " * 10]], 20).count("word") == 10

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import cache
 from itertools import zip_longest
 from textwrap import wrap
+from typing import Any
 
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.views.terminal import NO_BREAK_MARKER, UNIT_PATTERN, get_terminal_width, protect_quantities
@@ -46,7 +47,7 @@ def text_table(
 def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> str:
     """Return the headings, a rule and the rows. A wrapped heading ends at the rule."""
     cells_by_column = ([row[index] for row in rows] for index in range(len(columns)))
-    aligners = [str.rjust if _is_numeric(cells) else str.ljust for cells in cells_by_column]
+    aligners = [str.rjust if _is_numeric(cells) else _align_left for cells in cells_by_column]
 
     def wrap_cells(cells: Sequence[str]) -> list[list[str]]:
         return [_wrap_cell(cell, width) for cell, width in zip(cells, widths, strict=True)]
@@ -69,15 +70,33 @@ def _render_blocks(columns: Sequence[str], rows: Sequence[Sequence[str]], max_wi
     for row in rows:
         for index, (column, cell) in enumerate(zip(columns, row, strict=True)):
             if index == 0:
-                lines += wrap(protect_quantities(cell), max_width) or [""]
+                lines += _wrap(protect_quantities(cell), max_width) or [""]
             elif cell:
-                lines += wrap(
-                    protect_quantities(f"{column}: {cell}"),
-                    max_width,
-                    initial_indent="  ",
-                    subsequent_indent="    ",
-                )
+                text = protect_quantities(f"{column}: {cell}")
+                lines += _wrap(text, max_width, initial_indent="  ", subsequent_indent="    ")
     return [line.replace(NO_BREAK_MARKER, " ") for line in lines]
+
+
+def _measure(text: str) -> int:
+    """Return the width in a terminal, where a Chinese character or an emoji takes two columns."""
+    if text.isascii():
+        return len(text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
+
+
+def _align_left(text: str, width: int) -> str:
+    return text + " " * (width - _measure(text))
+
+
+def _wrap(text: str, max_width: int, **options: Any) -> list[str]:
+    """Wrap text for a terminal. `textwrap` counts characters, so wide ones need a lower limit."""
+    for max_length in range(max_width, 1, -1):
+        lines = wrap(text, max_length, **options)
+        if all(_measure(line) <= max_width for line in lines):
+            return lines
+    return wrap(text, 1, **options)
 
 
 def _is_numeric(cells: Sequence[str]) -> bool:
@@ -88,12 +107,14 @@ def _is_numeric(cells: Sequence[str]) -> bool:
 
 def _wrap_cell(text: str, max_width: int) -> list[str]:
     """Return the lines of a cell, wrapped at word boundaries, keeping each number with its unit."""
+    if _measure(text) <= max_width:
+        return [text.rstrip()]
     words = " ".join(
         fragment
         for word in protect_quantities(text).split(" ")
         for fragment in _split_long_word(word, max_width)
     )
-    lines = wrap(words, max_width, break_on_hyphens=False) if words else []
+    lines = _wrap(words, max_width, break_on_hyphens=False)
     return [line.replace(NO_BREAK_MARKER, " ") for line in lines] or [""]
 
 
@@ -114,17 +135,17 @@ def _split_words(text: str) -> list[str]:
 def _fit_column_widths(columns: Sequence[Sequence[str]], max_width: int) -> list[int] | None:
     """Return column widths that fit `max_width`, splitting only very long words, or None if impossible."""
     max_width -= COLUMN_GAP * (len(columns) - 1)
-    full_widths = [max(map(len, cells)) for cells in columns]
+    full_widths = [max(map(_measure, cells)) for cells in columns]
     if sum(full_widths) <= max_width:
         return full_widths
     longest_word_lengths = [
-        max(len(word) for cell in cells for word in _split_words(cell)) for cells in columns
+        max(_measure(word) for cell in cells for word in _split_words(cell)) for cells in columns
     ]
     # Keep row names on one line so that they can be read and searched for.
-    if max(len(cell) for cell in columns[0][1:] or [""]) <= NAME_WIDTH:
+    if max(map(_measure, columns[0][1:]), default=0) <= NAME_WIDTH:
         longest_word_lengths[0] = full_widths[0]
     for word_limit in (2 * NAME_WIDTH, NAME_WIDTH, NAME_WIDTH * 2 // 3):
-        min_widths = [min(word_limit, length) for length in longest_word_lengths]
+        min_widths = [min(word_limit, length) or 1 for length in longest_word_lengths]
         if sum(min_widths) <= max_width:
             return _distribute_spare_width(columns, min_widths, full_widths, max_width)
     return None
@@ -134,7 +155,7 @@ def _distribute_spare_width(
     columns: Sequence[Sequence[str]], min_widths: Sequence[int], full_widths: Sequence[int], max_width: int
 ) -> list[int]:
     """Greedily widen the columns that save the most lines per added character."""
-    lengths = [Counter(tuple(map(len, _split_words(cell))) for cell in cells) for cells in columns]
+    lengths = [Counter(tuple(map(_measure, _split_words(cell))) for cell in cells) for cells in columns]
 
     @cache
     def count_column_lines(column: int, column_width: int) -> int:
@@ -147,10 +168,9 @@ def _distribute_spare_width(
         spare_width = max_width - sum(widths)
         gains = []
         for index, width in enumerate(widths):
+            line_count = count_column_lines(index, width)
             for extra_width in range(1, min(spare_width, full_widths[index] - width) + 1):
-                saved_lines = count_column_lines(index, width) - count_column_lines(
-                    index, width + extra_width
-                )
+                saved_lines = line_count - count_column_lines(index, width + extra_width)
                 gains.append((saved_lines / extra_width, index, extra_width))
         gain, column, extra_width = max(gains, default=(0.0, 0, 0))
         if gain <= 0:
