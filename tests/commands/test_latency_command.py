@@ -42,3 +42,11 @@ def test_invalid_option_is_named(meshlab, arguments):
     result = meshlab("latency", "reference", *arguments)
     assert result.returncode == 2
     assert arguments[0] in result.stderr
+
+
+def test_plot_has_the_format_of_its_name_also_through_a_link(meshlab, tmp_path):
+    plot = tmp_path / "latency.svg"
+    plot.symlink_to(tmp_path / "latest")
+    arguments = ("--between", "worker-1,master-1", "--samples", "100", "--plot", str(plot))
+    assert meshlab("latency", "reference", *arguments).returncode == 0
+    assert b"<svg" in plot.read_bytes()

@@ -183,8 +183,9 @@ def check_plot_file(plot: Path | None) -> None:
 
 def write_figure(file: Path, figure: Any, image_format: str | None = None) -> None:
     """Write a figure as `open_output` does, by default in the format of the file's suffix."""
+    # The draft of a symbolic link is named after its target, whose suffix may differ.
     with open_output(file) as draft:
-        figure.savefig(draft, dpi=150, format=image_format)
+        figure.savefig(draft, dpi=150, format=image_format or file.suffix[1:].lower())
 
 
 def write_output(file: Path, text: str) -> None:
