@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
-from meshlab.api.editor.panel import render_difference
+from meshlab.api.editor.difference import render_difference
 from meshlab.api.example_spec import add_example_inputs
 from meshlab.model.spec import data_file, rewrite
 from meshlab.model.spec.writing.comments import list_user_comments

@@ -21,7 +21,18 @@ from meshlab.base.errors import InputError, MeshlabError
 from meshlab.base.messages.call_log import enable_call_log
 from meshlab.base.parsing import LIMITS_ENV_VAR, Limits
 from meshlab.commands import ctrl_c, design, emulate, getting_started, simulate, snapshot
-from meshlab.commands.bringup import credentials, doctor, drift, export, journals, media, pause, plans, status
+from meshlab.commands.bringup import (
+    credentials,
+    doctor,
+    drift,
+    export,
+    journals,
+    media,
+    pause,
+    plans,
+    sharing,
+    status,
+)
 from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, savings
 from meshlab.commands.helptext import Command, Group, describe_similar
 from meshlab.commands.incidents import advising, evidence, watching
@@ -67,7 +78,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None] | typer.Typer]] = {
         "credentials": credentials.credentials,
         "backup": credentials.backup,
         "restore": credentials.restore,
-        "share": journals.share,
+        "share": sharing.share,
         "journal": journals.journal,
     },
     "Post-mortems": {

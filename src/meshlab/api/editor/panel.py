@@ -7,39 +7,35 @@ An experiment or a typed value enters the design only through `DesignEditor.edit
 
 from __future__ import annotations
 
-import difflib
 import warnings
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from html import escape
 from pathlib import Path
 from typing import Any, Concatenate, NamedTuple
 
 import ipywidgets as widgets
-import yaml
 
 from meshlab.api import arguments
 from meshlab.api.comparison import DesignComparison
 from meshlab.api.design import Design
+from meshlab.api.editor.difference import describe_edit, render_difference
 from meshlab.api.editor.fields import add_component, apply_fields, choose_copy_name
 from meshlab.api.editor.form import ComponentForm
 from meshlab.api.project.input_files import describe_stranded_rows
 from meshlab.api.project.spec_file import CompletedSave, PendingSave, get_own_file, prepare_save
 from meshlab.api.result import MAX_REPR_LENGTH, render_fold
-from meshlab.base.masking.text import mask_text
 from meshlab.base.messages.sanitize import join_truncated, shorten
 from meshlab.base.reporting.html import render_message
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.usage.limits import find_component
 from meshlab.capacity.whatif.change import apply_change, describe_extra_workers
-from meshlab.model import InputError, MeshlabError, State, Topology
+from meshlab.model import InputError, MeshlabError, State
 from meshlab.model.components import is_specified
 from meshlab.model.imported_chains import list_chains
 from meshlab.model.inputs import SpecFile
 from meshlab.model.resolved_design import resolve
-from meshlab.provision.plan.changes import Change
-from meshlab.provision.run.spec_edits import compare_specs
 from meshlab.views.links import render_link
 from meshlab.views.panels.components.outputs import BackgroundOutputs
 from meshlab.views.panels.components.panel import Panel, render_collapsed, synchronized
@@ -51,9 +47,6 @@ from meshlab.views.whatif_tables import render_chains
 
 _SIZE_KEYS = {"cores", "memory", "instance-type"}
 _ROW_HEIGHT_PX = 25
-_PRIVATE_KEYS = ("patches", "args", "consensus-args", "initial-data")
-_STYLE = "max-height:240px;overflow:auto;white-space:pre-wrap;word-break:normal;font:12px/1.3 monospace"
-_BACKGROUNDS = {"+": "rgba(0,160,0,.15)", "-": "rgba(220,0,0,.15)"}
 
 
 class _Revision[DesignT: Design](NamedTuple):
@@ -496,57 +489,3 @@ def _check_cluster(cluster: object) -> None:
     if not isinstance(cluster, Design):
         hint = "pass an edited copy, such as editor.cluster.update(...)"
         raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)
-
-
-def describe_edit(before: Topology, after: Topology) -> list[str]:
-    """Return a line for each component that differs. Those with the same differences share one."""
-    phrases: dict[str, list[str]] = {}
-    for change in compare_specs(before, after):
-        phrases.setdefault(change.component, []).append(_describe_change(change))
-    components: dict[str, list[str]] = {}
-    for component, texts in phrases.items():
-        components.setdefault("; ".join(texts), []).append(component)
-    return [f"{join_truncated(names)}: {text}" for text, names in components.items()]
-
-
-def _describe_change(change: Change) -> str:
-    if change.action == "edit":
-        return f"{change.field} {change.before or 'not set'} → {change.after or 'not set'}"
-    if not change.field:
-        return "added" if change.action == "add" else "removed"
-    if change.action == "add":
-        return f"{change.after} added to {change.field}"
-    return f"{change.before} removed from {change.field}"
-
-
-def render_difference(old: str, new: str) -> str:
-    """Return the changed lines of a spec as HTML, with the lines around them."""
-    hidden: dict[str, int] = {}
-    before, after = (_hide_private_values(text, hidden).splitlines() for text in (old, new))
-    lines = list(difflib.unified_diff(before, after, n=2, lineterm=""))[2:]  # after the file names
-    rows = (
-        f'<span style="background:{_BACKGROUNDS.get(line[0], "none")}">{escape(mask_text(line))}</span>\n'
-        for line in lines
-    )
-    return f'<pre class="meshlab-difference" tabindex="0" style="{_STYLE}">{"".join(rows)}</pre>'
-
-
-def _hide_private_values(text: str, numbers: dict[str, int]) -> str:
-    """A notebook stores the text, so replace each possible secret by a number, which shows whether it has changed."""
-    text = text.removeprefix("\ufeff")  # libyaml's positions do not count a byte order mark
-    spans = set(_iter_private_spans(yaml.compose(text, Loader=yaml.CSafeLoader), is_private=False))
-    for start, end in sorted(spans, reverse=True):
-        value = text[start:end].rstrip()
-        text = f"{text[:start]}(hidden {numbers.setdefault(value, len(numbers) + 1)}){text[start + len(value) :]}"
-    return text
-
-
-def _iter_private_spans(node: yaml.Node | None, is_private: bool) -> Iterator[tuple[int, int]]:
-    if isinstance(node, yaml.MappingNode):
-        for key, value in node.value:
-            yield from _iter_private_spans(value, is_private or key.value in _PRIVATE_KEYS)
-    elif isinstance(node, yaml.SequenceNode):
-        for item in node.value:
-            yield from _iter_private_spans(item, is_private)
-    elif node and is_private:
-        yield node.start_mark.index, node.end_mark.index

@@ -1,10 +1,9 @@
-"""The `journal` and `share` commands, which inspect a cluster's stored state and move it to the bucket of a team.
+"""The `meshlab journal` command, which shows, verifies or repairs a cluster's journal.
 
 The journal records each step of every provisioning run. Its "seal" is a checkpoint in the secret store, which
 reveals whether the journal was rewritten.
 """
 
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Literal
@@ -12,9 +11,8 @@ from typing import Annotated, Literal
 import typer
 
 from meshlab.base.errors import CheckFailed, InputError
-from meshlab.commands.bringup import options
 from meshlab.commands.options import Json, Spec, TargetName
-from meshlab.commands.output import load_topology, print_result, resolve_target, show_activity
+from meshlab.commands.output import load_topology, print_result, resolve_target
 
 MAX_LISTED_CHANGES = 8
 
@@ -114,66 +112,3 @@ def _print_runs(directory: Path, as_json: bool) -> None:
             lines += ["  {purpose}: approved by {by} at {time}".format_map(entry) for entry in approvals]
             lines += [f"  run by {', '.join(dict.fromkeys(operators))}"] if operators else []
     print_result({"runs": runs}, as_json, "\n".join(lines))
-
-
-def share(
-    spec: Spec,
-    target: TargetName = "embedded",
-    source: Annotated[
-        str | None,
-        typer.Option(
-            "--from", metavar="DIR", help="state directory, `live` or `bound`; default: the target's"
-        ),
-    ] = None,
-    discard_local: Annotated[
-        bool, typer.Option("--discard-local", help="if the two have diverged, continue from the bucket")
-    ] = False,
-    new_key: Annotated[
-        bool, typer.Option("--new-key", help="replace the keys of the state and of future snapshots")
-    ] = False,
-    as_json: Json = False,
-    kubeconfig: options.Kubeconfig = None,
-    context: options.KubeContext = None,
-) -> None:
-    """Upload this computer's state to the target's bucket. Example: `meshlab share cluster.yaml --target team.json`
-
-    Afterwards, every command with this target uses the bucket. A newer version in the bucket is never overwritten.
-    """
-    from meshlab.live.target import state_root
-    from meshlab.provision.run.handover import share_state
-
-    topology = load_topology(spec)
-    live_target = options.select_target(topology, target, kubeconfig, context)
-    if source is not None:
-        directory = state_root() / source if source in ("live", "bound") else Path(source).expanduser()
-        live_target = replace(live_target, directory=directory)
-    folder = live_target.cluster_directory(topology.name)
-    old_stores = set(folder.glob("strongbox-*.bin"))
-    with show_activity("uploading the state"):
-        revision = share_state(
-            topology,
-            live_target,
-            discard_local=discard_local,
-            new_key=new_key,
-            from_other_target=source is not None,
-        )
-    url = live_target.state.url if live_target.state else ""
-    text = f"{url or folder} now has {revision} of {topology.name}."
-    if url:
-        text += (
-            " Other operators need the spec, the target file and their own credentials. The bucket also has the"
-            " snapshots."
-        )
-    for path in set(folder.glob("strongbox-*.bin")) - old_stores:
-        text += f"\nThe bucket's keys replaced this computer's, which are kept in {path}."
-    if new_key and url:
-        text += (
-            "\nIt has a new data key: tell the other operators if the passphrase or the KMS key has changed."
-        )
-    if new_key:
-        text += (
-            "\nFuture snapshots have a new key. Run `meshlab apply` now, which gives it to the scheduled backups."
-            "\nExported kubeconfigs, talosconfigs and Vault tokens stay valid. To revoke them, see"
-            " docs/team.md#when-a-colleague-leaves."
-        )
-    print_result({"state": url, "revision": revision.serial}, as_json, text)
