@@ -263,7 +263,7 @@ def read_run_codes(request, read_codes, monkeypatch):
             interruptions=list,
         )
         monkeypatch.setattr(PlanRequest, "plan", lambda *_: run_status.plan)
-        monkeypatch.setattr("meshlab.commands.bringup.plans._execute_plan", lambda *_: handle)
+        monkeypatch.setattr("meshlab.commands.bringup.plans._execute_plan", lambda *_, **__: handle)
         monkeypatch.setattr("meshlab.provision.run.user_steps.list_steps_after_run", lambda run: [])
         return read_codes(request.param, "cluster.yaml")
 

@@ -1,4 +1,4 @@
-"""What `meshlab latency` adds to a `Latencies` result: WireGuard's share, a baseline, and advice on etcd's timeouts."""
+"""The extra figures of `meshlab latency`: the WireGuard overhead, a baseline, and advice on etcd's timeouts."""
 
 from __future__ import annotations
 
@@ -22,14 +22,15 @@ from meshlab.views.text_table import text_table
 
 
 class LatencyDetails:
-    """The latencies under assumed conditions, beside those of the design as it is.
+    """Estimates latencies with failed components or changed round trips, and compares them with the unchanged design.
 
     Parameters
     ----------
     failed, relayed
         As for `Latencies`.
     round_trips_s
-        The assumed round trip among the ``masters``, and from the ``workers`` to them; 0 keeps the spec's.
+        The round-trip times to assume: ``masters`` between control-plane nodes, and ``workers`` from the workers to
+        the control plane. A value of 0 keeps the time in the spec.
     """
 
     def __init__(

@@ -201,12 +201,11 @@ def _suggest_next_commands(project: Project) -> list[str]:
 
 def _summarize_files(names: Sequence[str]) -> str:
     counts = Counter(name.removeprefix(".github/").partition("/")[0] for name in names)
-    return ", ".join(
-        name
-        if name in names
-        else format_count(count, "manual page" if name == "docs" else name.removesuffix("s"))
-        for name, count in counts.items()
-    )
+    parts = []
+    for name, count in counts.items():
+        noun = "manual page" if name == "docs" else name.removesuffix("s")
+        parts.append(name if name in names else format_count(count, noun))
+    return ", ".join(parts)
 
 
 def demo(

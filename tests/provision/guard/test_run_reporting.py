@@ -126,7 +126,7 @@ def resume_via_status(
     target.save(target_path)
     resumed: list[Plan] = []
 
-    def capture_plan(plan: Plan, *_: object) -> None:
+    def capture_plan(plan: Plan, *_: object, **__: object) -> None:
         resumed.append(plan)
         raise typer.Exit
 

@@ -251,11 +251,13 @@ class Cost(Result):
             "item": (str, lambda item: formatting.cost_item(item.item)),
             "quantity": (float, lambda item: item.count),
             "unit": (str, lambda item: item.unit),
-            "usd_per_month": (float, lambda item: None if item.missing else item.monthly.mid),
-            "p05_usd_per_month": (float, lambda item: None if item.missing else item.monthly.low),
-            "p95_usd_per_month": (float, lambda item: None if item.missing else item.monthly.high),
+            "usd_per_month": (float, lambda item: item.monthly.mid),
+            "p05_usd_per_month": (float, lambda item: item.monthly.low),
+            "p95_usd_per_month": (float, lambda item: item.monthly.high),
         }
         frame = tabulate_items(self._items, columns)
+        is_unpriced = [bool(item.missing) for item in self._items]
+        frame.loc[is_unpriced, ["usd_per_month", "p05_usd_per_month", "p95_usd_per_month"]] = math.nan
         return self._add_invoices(frame) if self._invoices else frame
 
     def _add_invoices(self, frame: pd.DataFrame) -> pd.DataFrame:

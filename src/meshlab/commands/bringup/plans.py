@@ -297,10 +297,9 @@ def apply(
         topology = with_running_versions(topology, live_target)
         run_plan = request.plan(topology, live_target, mode)
     notices = list(map(fill_in, format_approval_notices(run_plan, topology)))
-    controls = _RunControls(
-        override, PauseOptions(until, step, pause_before_irreversible), verbose, skip_check
-    )
-    run = _execute_plan(run_plan, topology, live_target, approve, yes, controls, notices)
+    pause = PauseOptions(until, step, pause_before_irreversible)
+    controls = _RunControls(override, pause, verbose, skip_check)
+    run = _execute_plan(run_plan, topology, live_target, approve, yes, controls=controls, notices=notices)
     verification = format_verdict(run.results())
     message = f"{run.plan.title}: done, {len(run.plan)} steps"
     if verification:
@@ -363,10 +362,9 @@ def destroy(
         run_plan = request.plan(topology, live_target, mode)
     notices = format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else []
     notices += format_destroy_notices(run_plan, request.leave_out)
-    controls = _RunControls(
-        override, PauseOptions(until, step, pause_before_irreversible), verbose, skip_check
-    )
-    run = _execute_plan(run_plan, topology, live_target, approve, yes, controls, notices)
+    pause = PauseOptions(until, step, pause_before_irreversible)
+    controls = _RunControls(override, pause, verbose, skip_check)
+    run = _execute_plan(run_plan, topology, live_target, approve, yes, controls=controls, notices=notices)
     subject = "workloads" if is_workloads_plan(run_plan) else "cluster"
     lines = [
         "done: AWS resources deleted" if aws_only else f"done: {subject} destroyed",

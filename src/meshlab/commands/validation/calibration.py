@@ -324,4 +324,4 @@ def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Itera
         if start.life != end.life:  # different generations: the cluster was destroyed in between
             continue
         step = steps[name]
-        yield StepRun(step.operation, start.time, end.time, file, end.seq, step.duration)
+        yield StepRun(step.operation, start.time, end.time, file, line=end.seq, planned=step.duration)

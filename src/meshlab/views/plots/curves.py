@@ -7,9 +7,7 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from meshlab.views.plots.axes import (
-    get_or_create_axes,
-)
+from meshlab.views.plots.axes import get_or_create_axes
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
 
 CONFIDENCE = 0.95

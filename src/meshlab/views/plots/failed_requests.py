@@ -13,11 +13,7 @@ from meshlab.incident.impact.assessment import IncidentImpact
 from meshlab.incident.report.compared_requests import mark_stale_steps
 from meshlab.incident.report.comparison import Comparison
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    add_side_legend,
-    get_or_create_axes,
-    style_axes,
-)
+from meshlab.views.plots.axes import add_side_legend, get_or_create_axes, style_axes
 from meshlab.views.plots.time_axis import label_clock_times
 from meshlab.views.plots.timeline import WIDTH_INCHES
 

@@ -13,11 +13,7 @@ from meshlab.capacity.explore.scoring.scores import ScoredDesign
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.verdict.row import Status
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    add_side_legend,
-    create_figure,
-    get_figure,
-)
+from meshlab.views.plots.axes import add_side_legend, create_figure, get_figure
 
 _DESIGN_COLOUR = "#4c7ba6"
 _RECOMMENDED_COLOUR = "#f0b95a"

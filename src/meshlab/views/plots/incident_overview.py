@@ -15,13 +15,7 @@ from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.response import Response
 from meshlab.model import State
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    LABEL_POINTS,
-    add_side_legend,
-    get_or_create_axes,
-    style_axes,
-    to_latin,
-)
+from meshlab.views.plots.axes import LABEL_POINTS, add_side_legend, get_or_create_axes, style_axes, to_latin
 from meshlab.views.plots.failed_requests import plot_failed_requests
 from meshlab.views.plots.time_axis import label_clock_times
 

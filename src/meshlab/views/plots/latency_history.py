@@ -9,12 +9,7 @@ from matplotlib.ticker import PercentFormatter
 from meshlab.model import State
 from meshlab.simulate.latency.over_time import LatencyHistory
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    add_side_legend,
-    create_figure,
-    format_latency_axis,
-    get_figure,
-)
+from meshlab.views.plots.axes import add_side_legend, create_figure, format_latency_axis, get_figure
 from meshlab.views.plots.time_axis import format_stacked_axes
 
 _LINE_STYLES = {"p99": ("#0072b2", ":"), "p95": ("#0072b2", "--"), "p50": (style.TEXT_COLOUR, "-")}

@@ -29,10 +29,7 @@ from meshlab.simulate.availability import ServiceAvailability
 from meshlab.simulate.latency import Latency
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    get_figure,
-    shorten_label,
-)
+from meshlab.views.plots.axes import get_figure, shorten_label
 from meshlab.views.plots.pool_capacity import plot_bill, plot_purchases
 from meshlab.views.shortlist import most_affected
 from meshlab.views.topology.plot import plot_topology
@@ -107,7 +104,7 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     ax.minorticks_off()
     ax.set_xlim(floor_minutes, max(1000.0, 2 * max(result.interval[1] for result in ranked) * 525_960))
     for value, name in _AVAILABILITY_MARKS:
-        _mark_threshold(ax, value, name, len(ranked), style.MUTED_COLOUR, 0.8)
+        _mark_threshold(ax, value, name, len(ranked), colour=style.MUTED_COLOUR, width=0.8)
     ax.set_xlabel("downtime in minutes per year (diamond: mean; bar: 90 % interval)")
     ax.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
     worst = ranked[-1]
@@ -221,7 +218,7 @@ def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = 
             ax.plot([runout.p50 / DAYS] * 2, [y - 0.25, y + 0.25], color=style.TEXT_COLOUR, lw=2.2, zorder=3)
         _annotate_row(ax, y, f"  {years_between(runout.p10, runout.p50, runout.p90)}")
     horizon = horizon_s / 86_400 / DAYS
-    _mark_threshold(ax, horizon, f"horizon, {span(horizon_s)}", len(ranked), "#b3261e", 1.4)
+    _mark_threshold(ax, horizon, f"horizon, {span(horizon_s)}", len(ranked), colour="#b3261e", width=1.4)
     ax.set_xlim(0, MOST_YEARS)
     duration = "longer" if len(finite_runouts) > len(ranked) else f"over {MOST_YEARS:.0f} years"
     omitted_note = f"; {format_count(omitted_count, 'resource')} lasting {duration}" if omitted_count else ""
@@ -264,7 +261,7 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     return _finish_figure(ax, title, [row[0] for row in rows])
 
 
-def _mark_threshold(ax: Axes, x: float, label: str, rows: int, colour: str, width: float) -> None:
+def _mark_threshold(ax: Axes, x: float, label: str, rows: int, *, colour: str, width: float) -> None:
     """Draw a dashed line across the rows, with a label above them."""
     ax.axvline(x, color=colour, lw=width, ls=(0, (4, 3)), zorder=1)
     ax.text(x, rows - 0.35, label, ha="center", va="bottom", fontsize=8, color=colour)

@@ -26,12 +26,7 @@ from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.verdict.rates import find_max_rate
 from meshlab.simulate.verdict.table import get_loss_table
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    add_side_legend,
-    create_figure,
-    format_date_axis,
-    get_figure,
-)
+from meshlab.views.plots.axes import add_side_legend, create_figure, format_date_axis, get_figure
 
 _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"

@@ -4,9 +4,7 @@ import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from meshlab.views.plots.axes import (
-    get_or_create_axes,
-)
+from meshlab.views.plots.axes import get_or_create_axes
 from meshlab.views.style import MUTED_COLOUR, TEXT_COLOUR
 
 

@@ -7,13 +7,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from meshlab.incident.parse.shifts import Shift, describe_shift, format_value
-from meshlab.views.plots.axes import (
-    create_figure,
-    format_date_axis,
-    locate_date,
-    style_axes,
-    to_latin,
-)
+from meshlab.views.plots.axes import create_figure, format_date_axis, locate_date, style_axes, to_latin
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
 
 _TITLE_WIDTH = 105

@@ -10,9 +10,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate, format_step_duration
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import schedule
-from meshlab.views.plots.axes import (
-    get_or_create_axes,
-)
+from meshlab.views.plots.axes import get_or_create_axes
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
 
 ROW_INCHES = 0.15

@@ -9,11 +9,7 @@ from matplotlib.ticker import FuncFormatter, MultipleLocator
 
 from meshlab.base.units import humanize_duration
 from meshlab.model import State, Timeline
-from meshlab.views.plots.axes import (
-    choose_tick_interval,
-    list_ticks,
-    style_axes,
-)
+from meshlab.views.plots.axes import choose_tick_interval, list_ticks, style_axes
 from meshlab.views.style import MUTED_COLOUR
 
 ZOOM_MARGIN = 0.12

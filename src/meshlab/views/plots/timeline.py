@@ -14,10 +14,7 @@ from matplotlib.patches import Patch, Rectangle
 from meshlab.base.units import humanize_duration
 from meshlab.model import SERVICES, Interval, State, Timeline, Topology
 from meshlab.model.timeline import NOT_CREATED_YET, Event
-from meshlab.views.plots.axes import (
-    get_or_create_axes,
-    shorten_label,
-)
+from meshlab.views.plots.axes import get_or_create_axes, shorten_label
 from meshlab.views.plots.time_axis import find_active_span, format_time_axis
 from meshlab.views.shortlist import most_affected
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, STATE_STYLES, TEXT_COLOUR, get_state_style

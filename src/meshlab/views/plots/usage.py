@@ -9,11 +9,7 @@ from matplotlib.figure import Figure
 
 from meshlab.capacity.usage.summary import UsageRow
 from meshlab.views import style
-from meshlab.views.plots.axes import (
-    create_figure,
-    format_date_axis,
-    get_figure,
-)
+from meshlab.views.plots.axes import create_figure, format_date_axis, get_figure
 
 MAX_PANELS = 6
 
