@@ -223,3 +223,11 @@ def test_policy_generation_makes_no_live_calls(
     assert lease_statement["Resource"] == [f"arn:aws:ssm:{target.region}:*:parameter/meshlab/hybrid/turn"]
     assert "kind: Namespace" not in files["rbac.yaml"], "`kubectl delete -f` would take Vault with it"
     assert "*" not in files["rbac.yaml"] + files["vault.hcl"]
+
+
+def test_a_destroy_with_an_unknown_final_check_can_be_read(cluster: Topology, target: Target) -> None:
+    plan = destroy(cluster, target, compare_live=False)
+    *steps, check = plan
+    assert check.id == "verify/nothing-left"
+    stored = replace(plan, steps=(*steps, replace(check, operation="aws.of-another-release")))
+    assert stored.remains == () and not stored.aws_only

@@ -158,7 +158,8 @@ class Plan:
     def remains(self) -> tuple[str, ...]:
         """The resources that an AWS-only destroy leaves outside AWS; empty for every other plan."""
         check = self._by_id.get("verify/nothing-left")
-        return check.read_operation().remains if check else ()
+        operation = check.read_operation() if check else None
+        return operation.remains if operation else ()
 
     @property
     def aws_only(self) -> bool:
