@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -24,7 +23,7 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.policies import RBAC_FILE, RBAC_NAME, export_policies
 from meshlab.provision.manifests import probe
-from meshlab.provision.plan.outcome import Found
+from meshlab.provision.plan.outcome import Found, Result
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.attempt import StepAttempt, VerificationFailed
@@ -68,7 +67,7 @@ def make_api_context(target: Target, api: object) -> OperationContext:
     return make_context(target).with_changes(connections=SimpleNamespace(kubernetes=api))
 
 
-def run_probe_checks(step: Step, ctx: OperationContext, *, approved: bool = True) -> dict[str, Any]:
+def run_probe_checks(step: Step, ctx: OperationContext, *, approved: bool = True) -> Result:
     """Run or resume the verification step under the journal, with the probe checks only."""
     plan = make_plan(step)
     with open_journal(ctx.target) as journal, pytest.MonkeyPatch.context() as patch:
@@ -83,7 +82,7 @@ def run_probe_checks(step: Step, ctx: OperationContext, *, approved: bool = True
             return failed.result
 
 
-def get_probe_statuses(result: dict[str, Any]) -> list[str]:
+def get_probe_statuses(result: Result) -> list[str]:
     by_name = {check["claim"]: check["status"] for check in verify.list_checks(result)}
     return [
         by_name[name]

@@ -338,9 +338,8 @@ def _add_waits_for_earlier_turns(
 def _has_unfinished_turn(records: Sequence[Record], machine: Machine, config_step: str) -> bool:
     """Return whether a running machine got a new config, and no later wait or verification saw it working."""
     proofs = (f"talos/components-{machine.name}", f"talos/ready-{machine.name}")
-    is_installed = step_ids.OMNI_CONFIG.matches(
-        config_step
-    )  # In direct mode, the same step also installs Talos.
+    # In direct mode, the same step also installs Talos.
+    is_installed = step_ids.OMNI_CONFIG.matches(config_step)
     is_unfinished = False
     for record in records:
         if record.kind in COMPLETION_KINDS:

@@ -253,24 +253,13 @@ def add_control_plane_waits(builder: PlanBuilder, machine: Machine, last_step: s
 def add_vault_and_chain_recovery(builder: PlanBuilder, machine: Machine, last_step: str) -> list[str]:
     """Add the steps that restore Vault and the chain nodes on a machine, and return the last ones."""
     name = machine.name
+    suffix = step_ids.format_recovery_suffix(name)
     last_steps = [last_step]
     workload = builder.find_vault()
     if workload and name in workload.machines:
         pods = vault.list_pod_names(workload.replicas)
         reason = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
-        unseal_steps = add_unseal_steps(
-            builder, pods, reason, last_step, id_suffix=step_ids.format_recovery_suffix(name)
-        )
-        last_steps = [
-            add_vault_voters_wait(
-                builder,
-                f"vault/voters-after-{name}",
-                pods,
-                "Taking the next node down before all Vault voters are healthy could lose quorum.",
-                unseal_steps,
-            )
-        ]
-    return [
-        *last_steps,
-        *add_replica_waits(builder, [machine], last_step, suffix=step_ids.format_recovery_suffix(name)),
-    ]
+        unseal_steps = add_unseal_steps(builder, pods, reason, last_step, id_suffix=suffix)
+        why = "Taking the next node down before all Vault voters are healthy could lose quorum."
+        last_steps = [add_vault_voters_wait(builder, f"vault/voters{suffix}", pods, why, unseal_steps)]
+    return [*last_steps, *add_replica_waits(builder, [machine], last_step, suffix=suffix)]

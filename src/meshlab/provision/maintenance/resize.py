@@ -34,12 +34,7 @@ from meshlab.provision.systems.kubernetes.restarts import ComponentsRestarted
 
 RESIZE_DURATION = StepDuration(150.0, 0.4, 5.0)
 _VAULT_STEP_ID = "vault/voters"
-_RECOVERY_OPERATIONS = (
-    MachineReady,
-    ComponentsRestarted,
-    WorkloadsRecovered,
-    UncordonNode,
-)
+_RECOVERY_OPERATIONS = (MachineReady, ComponentsRestarted, WorkloadsRecovered, UncordonNode)
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,8 @@ from meshlab.provision.plan.settings import read_settings, setting, write_settin
 class Result:
     """The output of an operation, which the journal stores as JSON. It never holds secrets.
 
-    A value that other code reads is a field, here or in a subclass. Only people read the `details`.
+    A value that a later step reads is a field, here or in a subclass. The `details` are stored beside the fields.
+    Ownership checks, billing and timelines read some of them from the journal, so their keys must not change.
     """
 
     message: str = setting(key="said", default="")
@@ -56,7 +57,7 @@ class Found:
 
     @classmethod
     def with_details(cls, message: str = "", /, **details: Any) -> Self:
-        """Return a match whose result is only for people who read the journal."""
+        """Return a match whose result has only a message and details."""
         return cls(Result(message=message, details=details))
 
     @property

@@ -49,9 +49,8 @@ def phases(plan: Plan, topology: Topology) -> dict[str, str]:
 
 
 def _get_system_phase(step: Step) -> str:
-    return _PHASE_BY_SYSTEM.get(step_ids.get_system(step.id)) or _PHASE_BY_SYSTEM.get(
-        step.system, step.system
-    )
+    fallback = _PHASE_BY_SYSTEM.get(step.system, step.system)
+    return _PHASE_BY_SYSTEM.get(step_ids.get_system(step.id), fallback)
 
 
 def _get_layer_phase(step: Step, topology: Topology, mode: str) -> str:

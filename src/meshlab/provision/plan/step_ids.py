@@ -61,7 +61,7 @@ def get_system(step_id: str) -> str:
 
 
 def has_name(step_id: str, name: str) -> bool:
-    """Return whether `name` is the id without its first segments."""
+    """Return whether `name` is a short form of the id, such as ``vpc`` for ``aws/vpc``."""
     return step_id.endswith(f"/{name}")
 
 
@@ -80,7 +80,7 @@ def is_recovery_of(step_id: str, machine: str) -> bool:
 
 
 def find_machine(step_id: str, machines: Iterable[str]) -> str:
-    """Return the machine with whose name an id ends; empty if there is none."""
+    """Return the machine that an id names as its suffix; empty if it names none."""
     # The longest match wins: a step for "big-node-1" also ends in "-node-1".
     return max((name for name in machines if step_id.endswith(f"-{name}")), key=len, default="")
 

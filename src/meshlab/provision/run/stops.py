@@ -226,7 +226,7 @@ def format_pause_warnings(plan: Plan, completed_steps: Collection[str]) -> list[
         f"{step.declaration.machine} stays cordoned until {step.id} has run"
         for step in pending_steps
         if step.declaration.disruption.node_action == "uncordon"
-        and f"kubernetes/drain-{step.declaration.machine}" in completed_steps
+        and step_ids.DRAIN.format(step.declaration.machine) in completed_steps
     ]
     changes = [plan.resolve_effects(step) for step in plan.changes if step.id in completed_steps]
     effects = [effect for step in changes for effect in step.effects]

@@ -55,10 +55,7 @@ _NEED_CONTROL_PLANE = (check_etcd_quorum, check_api_servers)
 
 @dataclass(kw_only=True)
 class VerifyCluster(Operation):
-    """Run the read-only checks, then the probe pods.
-
-    In the result, `holds` is the verdict, `claims` are the required checks, `skipped` are the others, `said` is the
-    summary message, and `chain_addresses` are those of any chains.
+    """Run the read-only checks, then the probe pods. The result is a `VerificationReport`.
 
     Attributes
     ----------

@@ -22,9 +22,8 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
         operation = ApplyManifest.from_step(step)
         machine = get_pinned_machine(operation.manifest["spec"]["template"]["spec"])
         # An EC2 instance has no inspection, so only its wait shows that it is new.
-        if not (
-            is_joining(plan, machine) or plan.actions.get(step_ids.OMNI_JOIN.format(machine)) is Action.WAIT
-        ):
+        is_awaited = plan.actions.get(step_ids.OMNI_JOIN.format(machine)) is Action.WAIT
+        if not (is_joining(plan, machine) or is_awaited):
             continue
         duration = estimate_recovery(topology, workload, operation.machine).describe_first_sync()
         warnings.append(

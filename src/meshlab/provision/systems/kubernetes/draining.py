@@ -232,6 +232,7 @@ class NodeObject(Operation):
         return (self.node,)
 
     def declare(self) -> Declaration:
+        # No disk is wiped. The data guard lists what leaves the cluster with the machine.
         return replace(super().declare(), erases=())
 
     def permissions(self) -> set[Permission]:

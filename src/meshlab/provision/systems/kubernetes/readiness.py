@@ -1,7 +1,4 @@
-"""The waits between two nodes of a rolling operation: for the machine, its Node and its workloads.
-
-In a step's result, `said` is the message shown to the user.
-"""
+"""The waits between two nodes of a rolling operation: for the machine, its Node and its workloads."""
 
 from dataclasses import asdict, dataclass, replace
 
@@ -17,11 +14,7 @@ from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, KINDS, Ba
 from meshlab.provision.systems.kubernetes.reading import find_node, get_read_permissions, read_kinds
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.results import ReadinessResult
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    has_nospace_alarm,
-    probe_talos,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, has_nospace_alarm, probe_talos
 
 SKIP_LABEL = "meshlab/skip-workload-wait"
 """A Node label that ends the wait for its workloads, for one boot. Its value is the boot ID's first 8 characters."""

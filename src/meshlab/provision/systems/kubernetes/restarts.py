@@ -28,10 +28,7 @@ from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.pod_failures import wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    probe_talos,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, probe_talos
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient

@@ -21,10 +21,7 @@ from meshlab.provision.systems.kubernetes.calls import (
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation, wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    probe_talos,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, probe_talos
 from meshlab.provision.systems.talos.images import ImageVersion, retag_image
 from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 

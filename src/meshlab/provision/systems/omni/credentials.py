@@ -45,7 +45,6 @@ class FetchOmniTalosconfig(Operation):
     def probe(self, context: OperationContext) -> Probe:
         stored = context.connections.talosconfig
         matches_cluster = stored is not None and stored.through_omni and stored.cluster == context.cluster
-        # `kept` names the entry in the secret store.
         return Found(Result(stored_secret=TALOSCONFIG)) if matches_cluster else Absent()
 
     def perform(self, context: OperationContext) -> Result:

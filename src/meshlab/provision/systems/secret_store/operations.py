@@ -1,6 +1,6 @@
 """Operations that generate and archive the cluster's CAs and credentials, and record adopted resources.
 
-Operation names call the secret store ``strongbox``. In a result, `kept` names the entry that the step stored.
+Operation names call the secret store ``strongbox``.
 """
 
 from dataclasses import dataclass

@@ -337,7 +337,6 @@ class FetchKubeconfig(Operation):
         if stored is None:
             return Absent()
         return Found(
-            # `kept` names the entry in the secret store.
             Result(stored_secret=KUBECONFIG),
             diff_client_certificate_expiry(Credentials.read(stored).certificate),
         )

@@ -4,8 +4,7 @@ Each operation tells a machine's state from the API that answers. A configured m
 (`authenticated`), and one in maintenance mode accepts a call without one (`insecure`). In a rollout, machines take
 turns: one gets its new config, and must be healthy before the next does.
 
-`launched_by` lists the steps that launch an EC2 machine; it is empty on premises. In a result, `said` is the message
-shown to the user.
+`launched_by` lists the steps that launch an EC2 machine; it is empty on premises.
 """
 
 import re
@@ -27,11 +26,7 @@ from meshlab.model import Topology
 from meshlab.provision.plan.declaration import ConfigChange, Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
-from meshlab.provision.plan.machine_settings import (
-    DiskSettings,
-    PlannedCluster,
-    PlannedNode,
-)
+from meshlab.provision.plan.machine_settings import DiskSettings, PlannedCluster, PlannedNode
 from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
@@ -63,10 +58,7 @@ from meshlab.provision.systems.talos.disks import (
 )
 from meshlab.provision.systems.talos.identity import resolve_fingerprint
 from meshlab.provision.systems.talos.installer import register_schematic
-from meshlab.provision.systems.talos.patches.references import (
-    hide_secrets_in_failures,
-    read_patch_texts,
-)
+from meshlab.provision.systems.talos.patches.references import hide_secrets_in_failures, read_patch_texts
 from meshlab.provision.systems.talos.rebooting import TrackedReboot
 from meshlab.provision.systems.talos.reconfiguring import try_network_changes
 from meshlab.provision.systems.talos.versions import describe_implicit_upgrades

@@ -16,17 +16,12 @@ from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disk_selector import select_disks
 from meshlab.live.talos.disks import BlockDevice, read_disks
 from meshlab.live.talos.resources import VOLUME_STATUS
-from meshlab.provision.plan.machine_settings import (
-    DiskSettings,
-)
+from meshlab.provision.plan.machine_settings import DiskSettings
 from meshlab.provision.plan.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.talos import layout
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    probe_talos,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, probe_talos
 from meshlab.provision.systems.talos.layout import GIB
 from meshlab.provision.systems.talos.layout import build_disk_settings as build_disk_settings
 

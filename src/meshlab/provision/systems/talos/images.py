@@ -14,11 +14,7 @@ from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    probe_talos,
-    translate_talos_errors,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, probe_talos, translate_talos_errors
 
 INSTALLER_IMAGE_PATH = "machine.install.image"
 

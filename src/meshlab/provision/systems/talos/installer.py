@@ -28,10 +28,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    probe_talos,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, probe_talos
 from meshlab.provision.systems.talos.images import (
     INSTALLER_IMAGE_PATH,
     read_config_value,

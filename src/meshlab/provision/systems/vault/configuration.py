@@ -14,12 +14,7 @@ from meshlab.live.vault import VaultClient
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
-from meshlab.provision.plan.outcome import (
-    Absent,
-    Found,
-    Probe,
-    Result,
-)
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.connections import TALOS_SECRETS

@@ -156,10 +156,9 @@ class RestoreEtcd(MachineOperation):
     def _read_snapshot(self, context: OperationContext) -> Iterable[bytes]:
         if self.snapshot.file:
             return read_planned_file(self.step, Path(self.snapshot.file), self.snapshot.sha256)
-        name = (
-            self.snapshot.stored_name
-            or context.require_result(self.snapshot.saved_by).read_as(SnapshotResult).name
-        )
+        name = self.snapshot.stored_name
+        if not name:
+            name = context.require_result(self.snapshot.saved_by).read_as(SnapshotResult).name
         return (part for chunk in open_snapshot_store(context).read(name) for part in _split_chunk(chunk))
 
 

@@ -11,11 +11,7 @@ from meshlab.base.units import humanize_bytes
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.talos.calls import (
-    MachineOperation,
-    probe_talos,
-    translate_talos_errors,
-)
+from meshlab.provision.systems.talos.calls import MachineOperation, probe_talos, translate_talos_errors
 
 NOSPACE = 1
 """A value of `machine.EtcdMemberAlarm.AlarmType`."""
