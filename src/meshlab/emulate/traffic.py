@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any
 
 from filelock import FileLock, Timeout
 
-from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import connect_from
 from meshlab.live.chains import fetch_head
@@ -34,6 +33,7 @@ from meshlab.model.profiles import CHAINS
 
 if TYPE_CHECKING:
     from meshlab.emulate.cluster import EmulatedCluster
+    from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 
 METRIC = "meshlab_drill_requests_total"
 REQUESTS_PER_SECOND = 10
@@ -143,6 +143,9 @@ class DrillTraffic:
         MeshlabError
             A running machine cannot read them.
         """
+        # The drill's panel imports this module, and needs no extra until it is bound to an emulator.
+        from meshlab.emulate.kubernetes.client.informer import InformerFactory
+
         machines = self._cluster.site.machines
         slices = {}
         for name in dict.fromkeys(name for callers in self._all_callers for name in callers.machines):

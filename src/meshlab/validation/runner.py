@@ -16,7 +16,6 @@ from typing import Any
 
 import numpy as np
 
-from meshlab.emulate.kubernetes.upstream.server import describe_program, find_api_server_binary
 from meshlab.emulate.processes import binaries
 from meshlab.validation.api import trials as api_trials
 from meshlab.validation.api.model import ApiModel
@@ -136,6 +135,8 @@ def collect_versions(experiment: Experiment) -> dict[str, str]:
     if experiment.system == "mesh":
         return program_versions | {"wireguard-go": read_wireguard_version()}
     if experiment.system == "api":
+        from meshlab.emulate.kubernetes.upstream.server import describe_program, find_api_server_binary
+
         program_versions["API server"] = describe_program(
             find_api_server_binary() if experiment.server == "kube-apiserver" else None
         )

@@ -10,12 +10,15 @@ import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from meshlab.emulate.processes.log_file import describe_tail
-from meshlab.validation.api.group import ApiProcesses
 from meshlab.validation.etcd import writers
 from meshlab.validation.etcd.trials import MAX_ELECTION_TIMEOUTS, wait_for_leader_agreement, wait_for_new_term
 from meshlab.validation.experiment import CannotValidate, Experiment
+
+if TYPE_CHECKING:
+    from meshlab.validation.api.group import ApiProcesses
 
 READY_TIMEOUT_S = 120.0
 SETTLE_S = 1.0
@@ -38,6 +41,8 @@ class ApiTrial:
 
 async def run_trials(experiment: Experiment, folder: Path) -> AsyncIterator[ApiTrial]:
     """Start the processes and yield one trial per repeat. The processes are always stopped afterwards."""
+    from meshlab.validation.api.group import ApiProcesses  # Simulating stored results needs no extra.
+
     rng = random.Random(experiment.seed)
     group = ApiProcesses(experiment, folder)
     try:

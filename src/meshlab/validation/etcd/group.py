@@ -164,7 +164,8 @@ class EtcdProcesses:
     async def close(self) -> None:
         """Terminate all processes and close all connections."""
         while self._clients:
-            await self._clients.popitem()[1].close()
+            _, client = self._clients.popitem()
+            await client.close()
         await self.processes.close(0.0)
         if self.network is not None:
             await self.network.close()

@@ -10,9 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any
-
-import aiohttp
+from typing import TYPE_CHECKING, Any
 
 from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
@@ -21,6 +19,9 @@ from meshlab.emulate.processes.log_file import describe_tail
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.validation.etcd.group import NETWORK_PREFIX, allocate_address_block
 from meshlab.validation.experiment import Experiment
+
+if TYPE_CHECKING:
+    import aiohttp
 
 API_PORT = 8200
 CLUSTER_PORT = 8201
@@ -179,6 +180,8 @@ class VaultProcesses:
     async def _request(
         self, method: str, url: str, token: str, body: Any, timeout_s: float
     ) -> tuple[int, Any]:
+        import aiohttp  # Simulating stored results needs no extra.
+
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 trust_env=False, connector=aiohttp.TCPConnector(force_close=True, limit=0)
