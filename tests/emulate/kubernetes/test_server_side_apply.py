@@ -165,7 +165,28 @@ def test_a_dry_run_admits_and_validates_a_new_pod(api: KubernetesApi, name: str,
     assert get_status(write, api, build_pod(serviceAccountName="missing")) == 403
     assert get_status(write, api, build_pod(restartPolicy="Sometimes")) == 422
     assert get_status(write, api, build_pod(container={"resources": {"requests": {"cpu": "-1"}}})) == 422
+    assert get_status(write, api, build_pod(resources={"requests": {"cpu": "-1"}})) == 422
     assert api.read(build_pod()) is None
+
+
+def test_a_negative_overhead_is_invalid(api: KubernetesApi, name: str) -> None:
+    manifest = build_stateful_set(name, build_pod_spec(overhead={"cpu": "-1"}))
+    assert get_status(apply_dry, api, manifest) == 422
+
+
+def test_the_path_supplies_the_kind_of_a_new_event(api: KubernetesApi, name: str) -> None:
+    event = {
+        "metadata": {"name": name},
+        "eventTime": "2026-01-01T00:00:00.000000Z",
+        "regarding": {"kind": "Pod", "namespace": NAMESPACE, "name": name},
+        "reportingController": "example.com/tests",
+        "reportingInstance": "tests",
+        "type": "Normal",
+        "action": "Start",
+        "reason": "Started",
+    }
+    path = f"/apis/events.k8s.io/v1/namespaces/{NAMESPACE}/events"
+    assert api.request("POST", path, query={"dryRun": "All"}, body=event)["kind"] == "Event"
 
 
 def test_a_dry_run_cannot_create_a_pod_twice_or_change_it(api: KubernetesApi, name: str) -> None:

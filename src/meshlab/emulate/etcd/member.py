@@ -58,7 +58,6 @@ class EtcdMember:
         Extra etcd flags without leading dashes, such as ``heartbeat-interval``.
     http_port
         A further port at which the emulated network exposes the client listener, for ``/metrics`` and ``/health``.
-
     """
 
     def __init__(

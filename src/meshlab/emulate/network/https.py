@@ -24,11 +24,11 @@ _MAX_CLOSE_POLLS = 1000
 _CLOSE_POLL_S = 0.005
 
 
-def create_server_context(certificate: bytes, key: bytes, client_ca: bytes = b"") -> ssl.SSLContext:
+def create_server_context(certificate: bytes, key: bytes, client_ca: bytes | None = None) -> ssl.SSLContext:
     """Create a server's TLS context from PEM data. With a `client_ca`, it requires client certificates."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_key_pair(context, certificate, key)
-    if client_ca:
+    if client_ca is not None:
         context.load_verify_locations(cadata=client_ca.decode())
         context.verify_mode = ssl.CERT_REQUIRED
     return context

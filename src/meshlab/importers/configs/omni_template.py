@@ -15,11 +15,7 @@ from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text
 from meshlab.base.units import parse_go_duration
 from meshlab.importers.configs.document import Document, parse_documents
 from meshlab.importers.configs.normalize import normalize_name, normalize_version, without_empty
-from meshlab.importers.configs.talos.documents import (
-    SELECTED_DISK,
-    TalosSettings,
-    read_install_disk,
-)
+from meshlab.importers.configs.talos.documents import SELECTED_DISK, TalosSettings, read_install_disk
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.configs.talos.retained_patches import (

@@ -16,9 +16,7 @@ from meshlab.base.errors import InputError
 from meshlab.base.parsing import YAML_LIMITS, PlainScalar, parse_yaml_documents, read_text
 from meshlab.base.parsing.coercion import as_list, as_mapping
 from meshlab.importers.configs.document import Document, Keys, parse_documents
-from meshlab.importers.configs.normalize import (
-    normalize_address,
-)
+from meshlab.importers.configs.normalize import normalize_address
 from meshlab.importers.configs.talos.documents import (
     TalosSettings,
     firewall_rules,

@@ -131,6 +131,8 @@ def validate_pod_spec(spec: Object, spec_path: str) -> list[StatusCause]:
     causes: list[StatusCause] = []
     if not spec.get("containers"):
         causes.append(required_error(f"{spec_path}.containers"))
+    causes += _validate_resources(spec, spec_path)
+    causes += validate_quantities(spec.get("overhead"), f"{spec_path}.overhead")
     policy = spec.get("restartPolicy", "Always")
     causes += validate_choice(f"{spec_path}.restartPolicy", policy, ["Always", "Never", "OnFailure"])
     volumes: set[str] = set()
@@ -203,10 +205,13 @@ def _validate_container(
     for name in ("livenessProbe", "readinessProbe", "startupProbe"):
         if name in container:
             causes += _validate_probe(container[name], f"{path}.{name}")
-    resources = container.get("resources") or {}
-    causes += validate_quantities(resources.get("requests"), f"{path}.resources.requests")
-    causes += validate_quantities(resources.get("limits"), f"{path}.resources.limits")
-    return causes
+    return causes + _validate_resources(container, path)
+
+
+def _validate_resources(pod_or_container: Object, path: str) -> list[StatusCause]:
+    resources = pod_or_container.get("resources") or {}
+    causes = validate_quantities(resources.get("requests"), f"{path}.resources.requests")
+    return causes + validate_quantities(resources.get("limits"), f"{path}.resources.limits")
 
 
 def _validate_probe(probe: Object, path: str) -> list[StatusCause]:

@@ -24,4 +24,4 @@ def to_events_v1(event: Object) -> Object:
 def to_core_event(event: Object) -> Object:
     """Convert an events.k8s.io/v1 event to core/v1."""
     renamed = {_CORE_NAMES.get(field, field): value for field, value in event.items()}
-    return {"involvedObject": {}, **renamed, "apiVersion": "v1"}
+    return {"kind": "Event", "involvedObject": {}, **renamed, "apiVersion": "v1"}

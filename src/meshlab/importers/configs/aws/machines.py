@@ -12,11 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, as_strings
-from meshlab.importers.configs.aws.access import (
-    find_api_targets,
-    import_firewalls,
-    import_load_balancers,
-)
+from meshlab.importers.configs.aws.access import find_api_targets, import_firewalls, import_load_balancers
 from meshlab.importers.configs.aws.resources import (
     INSTANCE_RESOURCE_TYPES,
     MACHINE_RESOURCE_TYPES,

@@ -13,11 +13,7 @@ from meshlab.importers.configs.kubernetes.objects import (
     parse_quantity,
     report_malformed,
 )
-from meshlab.importers.configs.normalize import (
-    normalize_address,
-    normalize_name,
-    without_empty,
-)
+from meshlab.importers.configs.normalize import normalize_address, normalize_name, without_empty
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.importers.snapshot import Detail, Record
