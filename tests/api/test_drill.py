@@ -9,11 +9,13 @@ import pytest
 
 import meshlab
 from fakes.fake_operations import make_fast_target
-from fakes.probe_samples import END_S, FAULT_START_S, record_with_overrides, write_recording
+from fakes.probe_samples import END_S, FAULT_START_S, record_sparsely, write_recording
 from meshlab.api.incidents.drill import Drill, drill
 from meshlab.emulate.traffic import METRIC
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.views.panels.components.fault_options import list_fault_options
+
+pytestmark = pytest.mark.usefixtures("few_replicates")
 
 EPOCH = 1_797_238_800
 SILENT = ("silent", {}, 2.0)
@@ -34,7 +36,7 @@ def count_requests(*_):
 
 def test_a_drill_states_its_fault_and_its_end_is_no_recovery(tmp_path, monkeypatch):
     def watch(topology, target, folder, *, progress, on_end, **_):
-        samples = record_with_overrides({("machine", "worker-3"): SILENT, ("chain", "tron"): SILENT})
+        samples = record_sparsely({("machine", "worker-3"): SILENT, ("chain", "tron"): SILENT})
         folder.mkdir()
         write_recording(replace(samples, epoch=EPOCH), folder)
         progress(FAULT_START_S, END_S, "")
@@ -59,7 +61,6 @@ def test_a_drill_states_its_fault_and_its_end_is_no_recovery(tmp_path, monkeypat
     )
 
 
-@pytest.mark.usefixtures("few_replicates")
 def test_each_fault_of_a_drill_can_be_stated():
     cluster = meshlab.reference()
     incident = meshlab.load_incident([], cluster).with_period("2026-12-14 09:00", "2026-12-14 09:02")

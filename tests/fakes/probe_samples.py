@@ -133,7 +133,7 @@ def _make_healthy_payload(probe: str, name: str, time: float) -> dict[str, Any]:
 
 
 def record_with_overrides(
-    changes: ResponseOverrides, *, omni_s: Callable[[float], float] | None = None
+    changes: ResponseOverrides, *, omni_s: Callable[[float], float] | None = None, interval: float = 0.5
 ) -> WatchSamples:
     """Record a healthy reference cluster with some responses overridden.
 
@@ -157,11 +157,16 @@ def record_with_overrides(
     components |= {"management": ("management",)} if omni_s else {}
     route = partial(_add_omni_latency, omni_s) if omni_s else lambda probe, name, answer: answer
     runs = (
-        sample_probe(probe, name, END_S, route(probe, name, make_responder(probe, name)))
+        sample_probe(probe, name, END_S, route(probe, name, make_responder(probe, name)), interval)
         for probe in components
         for name in components[probe]
     )
-    return replace(merge_samples(*runs, end=END_S), through_omni=omni_s is not None)
+    return replace(merge_samples(*runs, end=END_S, interval=interval), through_omni=omni_s is not None)
+
+
+def record_sparsely(changes: ResponseOverrides) -> WatchSamples:
+    """Record a sixth of the usual samples, for tests that need no exact times."""
+    return record_with_overrides(changes, interval=3.0)
 
 
 def _add_omni_latency(

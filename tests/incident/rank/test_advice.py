@@ -14,7 +14,7 @@ from fakes.probe_samples import (
     TIMED_OUT,
     UP,
     merge_samples,
-    record_with_overrides,
+    record_sparsely,
     sample_probe,
 )
 from meshlab.capacity.advise.escalation import DATA_OWNER, KEY_HOLDERS, OPERATOR
@@ -46,7 +46,7 @@ def test_dead_voters_count_until_removed(cluster: Topology) -> None:
         return {"voters": [*VOTER_IDS, "a1", "a2", "a3"][: 6 if time < 50 else 5]}
 
     condition = infer_condition_from_recording(
-        samples_to_timeline(record_with_overrides({("etcd", "master-1"): list_voters}), cluster), cluster
+        samples_to_timeline(record_sparsely({("etcd", "master-1"): list_voters}), cluster), cluster
     )
     assert condition.all_states == (("etcd", DEAD_VOTER), ("etcd", DEAD_VOTER))
     component_advice, (etcd, _) = advise_on_condition(condition, cluster)
@@ -90,7 +90,7 @@ def test_dead_voters_are_read_from_member_lists(
 def test_learner_state_does_not_hide_sealed_pod(cluster: Topology) -> None:
     changes = {("etcd", "master-2"): {"learner": True}, ("vault", "master-2"): {"sealed": True}}
     condition = infer_condition_from_recording(
-        samples_to_timeline(record_with_overrides(changes), cluster), cluster
+        samples_to_timeline(record_sparsely(changes), cluster), cluster
     )
     assert [advice.now.margin for advice in advise_on_condition(condition, cluster)[1]] == [0, 0]
 

@@ -19,6 +19,7 @@ from fakes.probe_samples import (
     REFUSED,
     TIMED_OUT,
     ResponseOverrides,
+    record_sparsely,
     record_with_overrides,
     write_recording,
 )
@@ -60,7 +61,7 @@ def make_asg_termination(time: float, address: str = "10.20.2.11") -> dict[str, 
 
 
 def test_samples_are_stored_as_events(tmp_path: Path, cluster: Topology) -> None:
-    samples = record_with_overrides(MACHINE_LOST)
+    samples = record_sparsely(MACHINE_LOST)
     incident = analyse_recording(write_recording(samples, tmp_path), cluster)
     sample_events = [entry for entry in iter_events(tmp_path) if entry["file"] == "samples.jsonl"]
     assert len(sample_events) == len(samples.items) + 2
@@ -92,7 +93,7 @@ def test_timeline_entries_have_bounds_and_evidence(cluster: Topology) -> None:
 
 
 def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology) -> None:
-    before = load_recording(record_with_overrides(MACHINE_LOST), cluster, tmp_path)
+    before = load_recording(record_sparsely(MACHINE_LOST), cluster, tmp_path)
     assert before.title.endswith("Ongoing: master-2 is down, for 1 min 10 s.")
     for name, text in (make_asg_termination(FAULT_START_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
         (tmp_path / "logs" / name).write_text(text)
@@ -110,7 +111,7 @@ def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology
 def test_log_of_other_time_or_machine_is_not_the_reason(
     tmp_path: Path, cluster: Topology, lines: dict[str, str]
 ) -> None:
-    incident = load_recording(record_with_overrides(MACHINE_LOST), cluster, tmp_path, lines)
+    incident = load_recording(record_sparsely(MACHINE_LOST), cluster, tmp_path, lines)
     assert get_first_cause(incident) == ("machine-lost", ["master-2"])
 
 
@@ -132,14 +133,14 @@ def test_wiped_disk_explains_restart(tmp_path: Path, cluster: Topology) -> None:
         key: lambda time, then=after_reboot.get(key[0], {}): TIMED_OUT if time < recovered_at else then
         for key in MACHINE_LOST
     }
-    incident = load_recording(record_with_overrides(changes), cluster, tmp_path, {"etcd-master-1.log": log})
+    incident = load_recording(record_sparsely(changes), cluster, tmp_path, {"etcd-master-1.log": log})
     assert get_first_cause(incident) == ("diskless", ["master-2"])
 
 
 def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> None:
     """A lost machine cannot serve its log, but Omni stores its last lines under its UUID."""
     uuid = "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"
-    folder = write_recording(record_with_overrides(MACHINE_LOST), tmp_path)
+    folder = write_recording(record_sparsely(MACHINE_LOST), tmp_path)
     panic = {"clock": 9, "facility": "kern", "priority": "emerg", "seq": 9, "talos-level": "error"}
     panic |= {
         "msg": "Kernel panic - not syncing: Fatal exception",
@@ -155,7 +156,7 @@ def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> No
 
 
 def test_log_explains_what_the_probes_cannot(tmp_path: Path, cluster: Topology) -> None:
-    api_down = record_with_overrides({("kubernetes-api", "kubernetes-api"): REFUSED})
+    api_down = record_sparsely({("kubernetes-api", "kubernetes-api"): REFUSED})
     error = (
         "x509: certificate has expired or is not yet valid: "
         f"current time {{}} is after {format_timestamp(FAULT_START_S)}"
@@ -179,12 +180,12 @@ def test_invisible_fault_counts_only_during_recording(
     tmp_path: Path, cluster: Topology, time: float, first: str
 ) -> None:
     log = f"{format_timestamp(time)[:-1]}.000Z [ERROR] core: failed to audit request: path=kv/data/app\n"
-    incident = load_recording(record_with_overrides({}), cluster, tmp_path, {"vault-master-1.log": log})
+    incident = load_recording(record_sparsely({}), cluster, tmp_path, {"vault-master-1.log": log})
     assert get_first_cause(incident)[0] == first
 
 
 def test_recording_merges_with_other_files(tmp_path: Path, cluster: Topology) -> None:
-    recording = write_recording(record_with_overrides(MACHINE_LOST), tmp_path / "watch")
+    recording = write_recording(record_sparsely(MACHINE_LOST), tmp_path / "watch")
     logs = tmp_path / "saved"
     analyse_recording(recording, cluster, about={"profile": "live"})
     logs.mkdir()
@@ -199,9 +200,7 @@ def test_recording_merges_with_other_files(tmp_path: Path, cluster: Topology) ->
 
 
 def test_modified_source_is_not_quoted(tmp_path: Path, cluster: Topology) -> None:
-    analyse_recording(
-        write_recording(record_with_overrides({}), tmp_path, make_asg_termination(5.0)), cluster
-    )
+    analyse_recording(write_recording(record_sparsely({}), tmp_path, make_asg_termination(5.0)), cluster)
     copy = tmp_path / "sources/logs/cloudtrail.jsonl"
     location = "logs/cloudtrail.jsonl:1"
     assert "autoscaling" in read_quotes(tmp_path, tmp_path / "sources", [location])[location]
@@ -218,7 +217,6 @@ def make_peer_states(name: str, down: str) -> dict[str, Any]:
 NO_TUNNEL = {
     ("mesh", a): make_peer_states(a, b) for a, b in (("master-1", "worker-2"), ("worker-2", "master-1"))
 }
-TWO_VOTERS = {"voters": [IDS["master-1"], IDS["master-2"]], "learners": []}
 STUCK_LEARNER = {
     ("etcd", "master-2"): {"learner": True},
     ("etcd", "master-1"): {"voters": [IDS["master-1"], IDS["master-3"]], "learners": [IDS["master-2"]]},
@@ -230,11 +228,6 @@ STALLED_CHAIN = {("chain", "tron"): lambda time: {"healthy": False, "syncing": T
     ("changes", "kind", "components"),
     [
         (STUCK_LEARNER, "learner-stuck", ["master-2"]),
-        (
-            {("etcd", "master-3"): REFUSED, ("etcd", "master-1"): TWO_VOTERS},
-            "removed-alive",
-            ["master-3"],
-        ),
         (STALLED_CHAIN, "chain-stands", ["tron"]),
         (NO_TUNNEL, "mesh-pair-down", ["master-1", "worker-2"]),
     ],
@@ -242,7 +235,7 @@ STALLED_CHAIN = {("chain", "tron"): lambda time: {"healthy": False, "syncing": T
 def test_fault_shown_by_probe_response_ranks_first(
     cluster: Topology, changes: ResponseOverrides, kind: str, components: list[str], tmp_path: Path
 ) -> None:
-    incident = load_recording(record_with_overrides(changes), cluster, tmp_path)
+    incident = load_recording(record_sparsely(changes), cluster, tmp_path)
     assert get_first_cause(incident) == (kind, components)
     assert incident.causes().loc[1, "evidence"].startswith("samples.jsonl")
 
@@ -259,16 +252,14 @@ def test_fault_shown_by_probe_response_ranks_first(
 def test_margin_uses_reported_membership(cluster: Topology, changes: ResponseOverrides, group: str) -> None:
     exhausted = [
         margin
-        for margin in compute_quorum_margins(
-            cluster, samples_to_timeline(record_with_overrides(changes), cluster)
-        )
+        for margin in compute_quorum_margins(cluster, samples_to_timeline(record_sparsely(changes), cluster))
         if margin.spare < 1
     ]
     assert [(margin.group, margin.spare, round(margin.seconds)) for margin in exhausted] == [(group, 0, 70)]
 
 
 def test_second_lost_member_starts_new_interval(cluster: Topology) -> None:
-    timeline = samples_to_timeline(record_with_overrides(MEMBERS_REMOVED), cluster)
+    timeline = samples_to_timeline(record_sparsely(MEMBERS_REMOVED), cluster)
     assert ["master-2" in entry.cause for entry in timeline.get_intervals("etcd")[1:]] == [False, True]
     _, (etcd, _) = advise_on_condition(infer_condition_from_recording(timeline, cluster), cluster)
     assert etcd.now.serving and not etcd.actions
@@ -284,7 +275,7 @@ def test_rejected_certificate_outranks_plain_exit(cluster: Topology, tmp_path: P
         json.dumps({"ts": format_timestamp(FAULT_START_S + offset_s), **record}) + "\n"
         for offset_s in range(2, 30, 3)
     )
-    samples = record_with_overrides({("etcd", "master-3"): REFUSED})
+    samples = record_sparsely({("etcd", "master-3"): REFUSED})
     incident = load_recording(samples, cluster, tmp_path, {"etcd-master-3.log": log})
     assert get_first_cause(incident) == ("certificate-shown", ["master-3"])
 

@@ -10,7 +10,7 @@ from fakes.probe_samples import (
     TIMED_OUT,
     ResponseOverrides,
     merge_samples,
-    record_with_overrides,
+    record_sparsely,
     sample_probe,
 )
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
@@ -35,7 +35,7 @@ def find_unhealthy_parts(timeline: Timeline) -> dict[str, State]:
 def test_failures_are_attributed_to_parts(
     cluster: Topology, changes: ResponseOverrides, parts: dict[str, State]
 ) -> None:
-    assert find_unhealthy_parts(samples_to_timeline(record_with_overrides(changes), cluster)) == parts
+    assert find_unhealthy_parts(samples_to_timeline(record_sparsely(changes), cluster)) == parts
 
 
 @pytest.mark.parametrize(("lost_s", "is_found"), [(1.0, False), (40.0, True)])
