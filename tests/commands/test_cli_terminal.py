@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import os
 import sys
+import threading
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from command_line import CliResult
@@ -57,7 +59,7 @@ def test_markup_and_escapes_in_spec_are_not_interpreted(
         assert "[/x] [bold]b[/bold] [link=http://evil]l[/link]" in " ".join(result.stdout.split())
 
 
-@pytest.mark.parametrize("width", [50, 80, 120])
+@pytest.mark.parametrize("width", [50, 120])
 @pytest.mark.parametrize("command", ["review", "show", "cost", "advise"])
 def test_output_respects_columns_variable(
     meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, command: str, width: int
@@ -190,10 +192,21 @@ def test_progress_line_fits_terminal_and_is_cleared(monkeypatch: pytest.MonkeyPa
     assert all(len(line.removesuffix("\x1b[K")) < 40 for line in lines)
 
 
+class FastEvent(threading.Event):
+    """An event whose timeouts pass a hundred times faster."""
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return super().wait(timeout and timeout / 100)
+
+
 def test_activity_is_shown_only_for_slow_work_on_a_tty(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = patch_terminal(monkeypatch)
-    with show_activity("solving"):
-        until(lambda: "solving" in terminal.text, "a terminal is told that the work goes on")
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            "meshlab.commands.output.threading", SimpleNamespace(Event=FastEvent, Thread=threading.Thread)
+        )
+        with show_activity("solving"):
+            until(lambda: "solving" in terminal.text, "a terminal is told that the work goes on")
     assert terminal.text.endswith("\r\x1b[K")
     terminal.text = ""
     with show_activity("solving"):

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from meshlab.incident.collect.observe import api_client
 from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse, compute_hedge_delay
 from meshlab.incident.collect.observe.live_probes import ChainProbe, PodProxyClient, WriteProbe, probe_vault
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
@@ -120,7 +121,7 @@ def serve_api(
         context.load_cert_chain(certificate[0])
         server.socket = context.wrap_socket(server.socket, server_side=True)
         port = server.server_address[1]
-        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
+        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.005}, daemon=True).start()
         servers.append(server)
     client = ApiProbeClient(
         {a: a for a in answers}, kubeconfig(certificate[1]), port=port, timeout_s=timeout_s, dial=dial
@@ -148,13 +149,12 @@ def never_respond(*_: object) -> None:
 
 
 def test_hung_endpoint_fails_over(certificate, monkeypatch):
+    monkeypatch.setattr(api_client, "HEDGE_DELAY_S", 0.05)
     with serve_api(
         certificate, {OTHER: never_respond, GOOD: lambda *_: make_json_response(200, {})}
     ) as client:
         assert client.request("GET", "/livez").endpoint == GOOD
-        monkeypatch.setattr(
-            "meshlab.incident.collect.observe.api_client.HEDGE_DELAY_S", WAIT_TIMEOUT_S
-        )  # disables hedging
+        monkeypatch.setattr(api_client, "HEDGE_DELAY_S", WAIT_TIMEOUT_S)  # disables hedging
         assert client.request("GET", "/livez", timeout_s=60.0).endpoint == GOOD
 
 
@@ -187,7 +187,7 @@ def test_missing_route_raises_path_error(certificate):
         except ProbePathError as error:
             return "through bastion" in str(error)
 
-    with serve_api(certificate, {GOOD: never_respond}, timeout_s=0.5, dial=dial) as client:
+    with serve_api(certificate, {GOOD: never_respond}, timeout_s=0.05, dial=dial) as client:
         with pytest.raises(NoResponseError):
             client.request("GET", "/livez")
         unroutable.append(GOOD)
@@ -207,7 +207,7 @@ def test_unroutable_endpoint_does_not_block_others(certificate):
 
 def test_all_endpoints_hanging_raises_no_response(certificate):
     with (
-        serve_api(certificate, {GOOD: never_respond}, timeout_s=0.5) as client,
+        serve_api(certificate, {GOOD: never_respond}, timeout_s=0.05) as client,
         pytest.raises(NoResponseError),
     ):
         client.request("GET", "/livez")
@@ -251,7 +251,8 @@ def test_hung_pod_with_live_api_raises_no_response(certificate):
             serve_api(certificate, {GOOD: api}, timeout_s=3.0) as client,
             pytest.raises((NoResponseError, ProbePathError)) as raised,
         ):
-            PodProxyClient(client, "vault", "vault-0", 8200, "https").request("GET", "/v1/sys/health")
+            pod = PodProxyClient(client, "vault", "vault-0", 8200, "https", timeout_s=0.1)
+            pod.request("GET", "/v1/sys/health")
         return raised.value
 
     # On a busy host, the API server can miss the timeout too.
