@@ -7,6 +7,7 @@ import json
 import math
 import random
 from datetime import UTC, datetime
+from functools import partial
 from itertools import accumulate
 
 import pytest
@@ -62,16 +63,23 @@ def cluster():
     return meshlab.load("hardened").update("ethereum", requests_per_second=100, max_requests_per_second=150)
 
 
+def load_columns(folder, columns, statement="", *, cluster):
+    with (folder / "grafana.csv").open("w", newline="", encoding="utf-8") as file:
+        rows = ([int(START) + 60 * n, *(get(n) for get in columns.values())] for n in MINUTES)
+        csv.writer(file).writerows([["Time", *columns], *rows])
+    (folder / "statement.yaml").write_text(PERIOD + statement, encoding="utf-8")
+    return meshlab.load_incident([folder / "grafana.csv", folder / "statement.yaml"], cluster)
+
+
 @pytest.fixture
 def load(tmp_path, cluster):
-    def load(columns, statement="", cluster=cluster):
-        with (tmp_path / "grafana.csv").open("w", newline="", encoding="utf-8") as file:
-            rows = ([int(START) + 60 * n, *(get(n) for get in columns.values())] for n in MINUTES)
-            csv.writer(file).writerows([["Time", *columns], *rows])
-        (tmp_path / "statement.yaml").write_text(PERIOD + statement, encoding="utf-8")
-        return meshlab.load_incident([tmp_path / "grafana.csv", tmp_path / "statement.yaml"], cluster)
+    return partial(load_columns, tmp_path, cluster=cluster)
 
-    return load
+
+@pytest.fixture(scope="module")
+def counted(tmp_path_factory, cluster):
+    """The incident of `HEIGHTS` and `COUNTERS`."""
+    return load_columns(tmp_path_factory.mktemp("counted"), HEIGHTS | COUNTERS, cluster=cluster)
 
 
 def measure(incident, service="ethereum"):
@@ -125,8 +133,8 @@ def test_failed_requests_are_measured_while_the_replicas_follow(load, columns, s
     assert row["error_budget_fraction"] == pytest.approx(720 / BUDGET_S)
 
 
-def test_triage_shows_the_failed_requests(load):
-    assert f"{FAILED:,}" in format_diagnosis(load(HEIGHTS | COUNTERS)._summary)
+def test_triage_shows_the_failed_requests(counted):
+    assert f"{FAILED:,}" in format_diagnosis(counted._summary)
 
 
 def test_heights_alone_leave_the_failed_requests_unknown(load):
@@ -213,8 +221,8 @@ def test_error_in_the_statement_names_its_line(load, statement):
         ({"errors": "tron"}, False),
     ],
 )
-def test_only_faults_of_the_right_size_and_time_match(load, change, matches):
-    assert load(HEIGHTS | COUNTERS).with_faults([ERRORS | change]).replay().matches is matches
+def test_only_faults_of_the_right_size_and_time_match(counted, change, matches):
+    assert counted.with_faults([ERRORS | change]).replay().matches is matches
 
 
 def test_load_that_the_counters_do_not_show_is_no_match(load):
@@ -230,11 +238,12 @@ def test_load_that_the_counters_do_not_show_is_no_match(load):
 def test_replay_gives_the_figures_of_simulate_and_plots_both_sides(load, cluster, monkeypatch):
     monkeypatch.undo()  # Both have the same default number of replicates.
     incident = load(COUNTERS).with_faults([ERRORS, {"at": "09:10", "fail": "worker-2", "for": "5m"}])
-    row = incident.replay().to_frame().loc["ethereum"]
+    replay = incident.replay()
+    row = replay.to_frame().loc["ethereum"]
     simulated = cluster.simulate(incident.scenario).to_frame().loc["ethereum"]
     assert row["failed_requests_p50"] == simulated["failed_requests_p50"] > FAILED
     assert row["observed_failed_requests"] == pytest.approx(FAILED)
-    assert len(incident.replay().plot().axes[0].get_legend().get_texts()) == 2
+    assert len(replay.plot().axes[0].get_legend().get_texts()) == 2
 
 
 def test_heights_cannot_confirm_a_fault_of_requests(load):

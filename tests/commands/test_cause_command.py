@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,9 +16,16 @@ from meshlab.incident.pipeline import analyse_files
 Cli = Callable[..., CliResult]
 
 
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    root = tmp_path_factory.mktemp("original")
+    analyse_files([write_api_outage(root / "logs")], root / "night")
+    return root
+
+
 @pytest.fixture
-def folder(tmp_path: Path) -> str:
-    analyse_files([write_api_outage(tmp_path / "logs")], tmp_path / "night")
+def folder(original: Path, tmp_path: Path) -> str:
+    shutil.copytree(original, tmp_path, dirs_exist_ok=True)
     return str(tmp_path / "night")
 
 

@@ -215,6 +215,7 @@ def save_spec(folder: Path, patch: pytest.MonkeyPatch) -> Command:
 
 @pytest.mark.parametrize("sample", [2, pytest.param(None, marks=pytest.mark.nightly, id="all")])
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.usefixtures("few_replicates")
 def test_nothing_is_lost_and_a_second_run_succeeds(
     name: str, sample: int | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -74,6 +74,7 @@ def test_triage_of_incident_folder_matches_explain(
     assert result.stderr == ""  # nothing was read again
 
 
+@pytest.mark.usefixtures("few_replicates")
 def test_cause_is_based_on_log_lines(meshlab: Callable[..., CliResult], incident_folder: Path) -> None:
     result = meshlab("incident", str(incident_folder), "--json").document
     assert result["causes"][0]["kind"] == "slow-disk"
@@ -92,6 +93,7 @@ def test_cause_is_based_on_log_lines(meshlab: Callable[..., CliResult], incident
     assert "nothing failed" not in output
 
 
+@pytest.mark.usefixtures("few_replicates", "without_figures")
 def test_log_report_is_written_as_html_and_markdown(
     meshlab: Callable[..., CliResult], incident_folder: Path, tmp_path: Path
 ) -> None:

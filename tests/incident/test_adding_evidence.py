@@ -35,9 +35,16 @@ def list_sources(night: Path) -> list[str]:
     return list(read_tree(night / "sources"))
 
 
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("original")
+    analyse_files([write_log(folder / "first" / NAME, 1, 2)], folder / "night", year=2019, zone="+02:00")
+    return folder
+
+
 @pytest.fixture
-def night(tmp_path: Path) -> Path:
-    analyse_files([write_log(tmp_path / "first" / NAME, 1, 2)], tmp_path / "night", year=2019, zone="+02:00")
+def night(original: Path, tmp_path: Path) -> Path:
+    shutil.copytree(original, tmp_path, dirs_exist_ok=True)
     return tmp_path / "night"
 
 

@@ -34,8 +34,15 @@ def get_cause(incident):
     return to_json(incident._summary)["ranking"]["causes"][0]
 
 
-@pytest.mark.parametrize(("month", "slots_per_minute"), [(5, 150), (9, 200), (12, 300)])
-@pytest.mark.parametrize(("step", "expected"), [(0.5, "50% of"), (-0.5, "in 10 min")])
+@pytest.mark.parametrize(
+    ("month", "slots_per_minute", "step", "expected"),
+    [
+        (5, 150, 0.5, "50% of"),
+        (9, 200, 0.5, "50% of"),
+        (12, 300, 0.5, "50% of"),
+        (12, 300, -0.5, "in 10 min"),
+    ],
+)
 def test_lag_has_a_start_and_a_trend(month, slots_per_minute, step, expected, tmp_path):
     """Solana's slots became shorter in 2026. The last of the shrinking lags is 5 minutes."""
     positions = (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -27,10 +28,17 @@ SAMPLES = (
 CAUSES = [KnownCause("disk-offline")]
 
 
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("original")
+    (folder / "geth.log").write_text(LINE)
+    analyse_files([folder / "geth.log"], folder / "night", year=2026)
+    return folder
+
+
 @pytest.fixture
-def night(tmp_path: Path) -> Path:
-    (tmp_path / "geth.log").write_text(LINE)
-    analyse_files([tmp_path / "geth.log"], tmp_path / "night", year=2026)
+def night(original: Path, tmp_path: Path) -> Path:
+    shutil.copytree(original, tmp_path, dirs_exist_ok=True)
     return tmp_path / "night"
 
 

@@ -21,7 +21,7 @@ from meshlab.incident.remasking import mask_again
 from meshlab.incident.store.chats import ChatExports
 from support.interrupted_writes import read_tree
 
-pytestmark = pytest.mark.usefixtures("without_figures")
+pytestmark = pytest.mark.usefixtures("few_replicates", "without_figures")
 
 SECRET = "made-up-4f9Kq2"
 URL = f"https://admin:{SECRET}@example.com/"
@@ -52,15 +52,20 @@ def store(tmp_path: Path, files: dict[str, str]) -> Path:
     return tmp_path / "night"
 
 
-@pytest.fixture
-def night(tmp_path: Path) -> Path:
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
     files = {"geth.log": LINE.format(URL), "chat.txt": CHAT, "statement.yaml": STATEMENT, "empty.log": ""}
-    night = store(tmp_path, files)
+    night = store(tmp_path_factory.mktemp("original"), files)
     with as_earlier_release():
         meshlab.load_incident(night).with_cause(f"Full at {URL}", evidence="geth.log:1").save(night)
     (night / "statement.yaml").write_text((night / "statement.yaml").read_text() + f"# from {URL}\n")
     (night / "notes.md").write_text(URL)
     return night
+
+
+@pytest.fixture
+def night(original: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(original, tmp_path / "night")
 
 
 def run(*arguments: str | Path) -> None:

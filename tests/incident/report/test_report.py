@@ -175,11 +175,16 @@ def test_markdown_links_are_relative_to_report(files):
     assert links and all((files.markdown.parent / link).is_file() for link in links)
 
 
-def test_pages_have_the_cause_and_actions(report):
+@pytest.mark.usefixtures("few_replicates")
+def test_pages_have_the_cause_the_actions_and_the_delayed_writes(folder):
+    report = meshlab.load_incident(folder)._build_report()
     assert "master-1 is down" in get_blocks(report, "cause")[0].line
     assert any(
         "restore power or connectivity to master-1" in row[1] for row in get_blocks(report, "actions")[0].rows
     )
+    comparison = report.facts.comparison
+    (symptom,) = (symptom for symptom in comparison.symptoms if symptom.component == "kubernetes-api")
+    assert symptom.verdict == "explained" and comparison.impact["kubernetes-api"].verdict == "degraded"
 
 
 def test_time_uncertainty_is_rounded():
@@ -274,9 +279,3 @@ def test_pod_path_failure_requires_responsive_machine(cluster):
     unreachable = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
     timeline = Timeline("observed", 9.0, (*unreachable, Interval("worker-1", State.UP, 0.0, 9.0)))
     assert find_indirect_outages(timeline, cluster) == ["solana"]
-
-
-def test_delayed_writes_are_compared_with_the_predicted_outage(report):
-    comparison = report.facts.comparison
-    (symptom,) = (symptom for symptom in comparison.symptoms if symptom.component == "kubernetes-api")
-    assert symptom.verdict == "explained" and comparison.impact["kubernetes-api"].verdict == "degraded"

@@ -39,7 +39,10 @@ def write_heights(pod, stop_s=1800, first=24_000_000, **labels):
 
 
 def assess(folder, series, **options):
-    incident = load_files(folder, {"range.json": series}, **options)
+    return assess_incident(load_files(folder, {"range.json": series}, **options), folder)
+
+
+def assess_incident(incident, folder):
     impacts = assess_impact(Incident.load(incident.save(folder / "saved")), incident._summary)
     return {impact.service: impact for impact in impacts.services}
 
@@ -47,10 +50,20 @@ def assess(folder, series, **options):
 @LOSSES
 def test_service_is_down_while_fewer_than_it_needs_follow(fields, lost, down, tmp_path):
     series = "".join(write_heights(pod, 600 if n in lost else 1800) for n, pod in enumerate(PODS))
-    impacts = assess(tmp_path, series, cluster=add_ethereum_workload(**fields))
+    incident = load_files(tmp_path, {"range.json": series}, cluster=add_ethereum_workload(**fields))
+    impacts = assess_incident(incident, tmp_path)
     outages = {name: round(impact.outage_s) for name, impact in impacts.items() if impact.periods}
     assert outages == dict.fromkeys(down, 1185)
     assert down or impacts["ethereum"].has_served
+
+    summary = incident._summary
+    (service,) = build_document(summary)["chain_services"]
+    assert service["service"] == min(down, default="ethereum")
+    assert (service["verdict"], service["at_least_s"]) == (
+        ("unavailable", 1185) if down else ("followed", None)
+    )
+    for screen in (format_diagnosis(summary), format_diagnosis(summary, verbose=True)):
+        assert service["verdict"] in screen.partition("\nimpact")[2].splitlines()[0]
 
 
 @LOSSES
@@ -82,19 +95,6 @@ def test_name_tells_services_apart_without_a_spec(other, tmp_path):
 def test_unidentified_replica_is_no_spare(tmp_path):
     series = write_heights(PODS[0], 600) + write_heights(PODS[1], 600) + write_heights("geth-9")
     assert assess(tmp_path, series, cluster=add_ethereum_workload(mode="archive"))["ethereum"].periods
-
-
-@LOSSES
-def test_triage_agrees(fields, lost, down, tmp_path):
-    series = "".join(write_heights(pod, 600 if n in lost else 1800) for n, pod in enumerate(PODS))
-    summary = load_files(tmp_path, {"range.json": series}, cluster=add_ethereum_workload(**fields))._summary
-    (service,) = build_document(summary)["chain_services"]
-    assert service["service"] == min(down, default="ethereum")
-    assert (service["verdict"], service["at_least_s"]) == (
-        ("unavailable", 1185) if down else ("followed", None)
-    )
-    for screen in (format_diagnosis(summary), format_diagnosis(summary, verbose=True)):
-        assert service["verdict"] in screen.partition("\nimpact")[2].splitlines()[0]
 
 
 @pytest.mark.parametrize(
