@@ -63,6 +63,8 @@ AUTOPILOT = "/v1/sys/storage/raft/autopilot/state"
 class FakeApiServer(ThreadingHTTPServer):
     """Canned Kubernetes and Vault responses by path; any other path is forbidden. It also serves as a proxy."""
 
+    request_queue_size = 64  # A connection that overflows the queue is retried only after a second.
+
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), FakeApiHandler)
         self.url = f"http://127.0.0.1:{self.server_port}"

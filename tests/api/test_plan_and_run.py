@@ -61,6 +61,8 @@ def fake_system(tmp_path: Path) -> FakeCloud:
 def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Target]:
     """A target with user-supplied clients, so that runs execute in a thread of the test."""
     monkeypatch.setattr(executor, "HOLD_POLL_S", 0.02)
+    for name in ("attach.POLL_S", "attach.QUIET_POLL_S", "runner_thread.POLL_S"):
+        monkeypatch.setattr(f"meshlab.provision.run.{name}", 0.02)
     client_target = replace(make_fast_target(tmp_path / "state"), clients=Clients())
     yield client_target
     for run in list_open_runs(client_target, "hybrid"):
@@ -270,7 +272,10 @@ def test_in_process_run_resumes_only_with_bound_clients(
     assert used == [target.clients, rebound.target.clients, rebound.target.clients]
 
 
-def test_a_kernel_that_blocks_the_journal_is_not_killed(tmp_path: Path) -> None:
+def test_a_kernel_that_blocks_the_journal_is_not_killed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("meshlab.provision.state.hung_writer._SAMPLE_INTERVAL_S", 0.0)
     code = """
 import pathlib, sqlite3, sys
 from meshlab.provision.state.hung_writer import protect_this_process

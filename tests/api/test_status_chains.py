@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 import meshlab
+from meshlab.api.live.capture import parallel
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import read_chain_state
 from meshlab.importers.snapshot import Snapshot
@@ -21,12 +22,33 @@ from meshlab.provision.manifests.chains import build_labels, build_service
 from meshlab.provision.state.connections import Connections
 
 
-def test_replica_that_hangs_does_not_hide_the_others(tmp_path, monkeypatch):
+@pytest.fixture
+def hang(monkeypatch):
+    """A function that blocks a read. The clock of the reads advances only while all unfinished ones are blocked."""
     released = threading.Event()
+    idle_threads = set(threading.enumerate())
+    now_s = 0.0
 
+    def read_clock():
+        nonlocal now_s
+        if all(thread in idle_threads for thread in threading.enumerate() if thread.name.startswith("read-")):
+            now_s += 1.0
+        return now_s
+
+    def block():
+        idle_threads.add(threading.current_thread())
+        released.wait()
+
+    monkeypatch.setattr(parallel, "time", SimpleNamespace(monotonic=read_clock, time=time.time))
+    monkeypatch.setattr(parallel, "_PROGRESS_INTERVAL_S", 0.005)
+    yield block
+    released.set()
+
+
+def test_replica_that_hangs_does_not_hide_the_others(tmp_path, monkeypatch, hang):
     def request(method, path, body):
         if ":hung-0:" in path:
-            released.wait()
+            hang()
         header = {"raw_data": {"number": 7, "timestamp": time.time() * 1000}}
         return {"block_header": header, "currentConnectCount": 4}
 
@@ -40,10 +62,7 @@ def test_replica_that_hangs_does_not_hide_the_others(tmp_path, monkeypatch):
     ]
     snapshot = Snapshot(kubernetes_record("Pod", pod, "test") for pod in pods)
     topology = meshlab.load("hardened").topology
-    try:
-        state = read_chain_state(topology, Target("live", tmp_path), snapshot, 1.0)
-    finally:
-        released.set()
+    state = read_chain_state(topology, Target("live", tmp_path), snapshot, 1.0)
     chains = ClusterStatus(topology, snapshot, state).to_dict()["chains"]
     heads = {pod: (chain["height"], chain["peers"]) for pod, chain in chains.items()}
     assert heads == {"hung-0": (None, None), "synced-0": (7, 4)}
@@ -114,8 +133,8 @@ def running(name, uptime_s=7200, **fields):
     return {"name": name, "state": {"running": {"startedAt": format_time(uptime_s)}}, **fields}
 
 
-def test_a_replica_without_inbound_peers_is_a_warning(tmp_path, monkeypatch):
-    released = threading.Event()
+def test_a_replica_without_inbound_peers_is_a_warning(tmp_path, monkeypatch, hang):
+    monkeypatch.setattr("meshlab.provision.systems.chains.sync_status.SAMPLE_INTERVAL_S", 0.001)
     recorded = json.loads((Path(__file__).parents[1] / "data/real-chains/tron/replies.json").read_text())
     peers = [
         {"state": "connected", "direction": "outbound"},
@@ -130,7 +149,7 @@ def test_a_replica_without_inbound_peers_is_a_warning(tmp_path, monkeypatch):
         if port == "8545":
             return {"result": {"number": "0x7", "timestamp": hex(int(time.time()))}}
         if pod == "dropped":
-            released.wait()
+            hang()
         return {"open": {"data": peers}, "closed": {"data": peers[:2]}}.get(pod, {"code": 404})
 
     monkeypatch.setattr(Connections, "kubernetes", SimpleNamespace(request=request))
@@ -143,10 +162,7 @@ def test_a_replica_without_inbound_peers_is_a_warning(tmp_path, monkeypatch):
         build_pod("tron", "new", "b", running("tron", 60)),
     ]
     snapshot, topology = Snapshot(pods), meshlab.load("hardened").topology
-    try:
-        state = read_chain_state(topology, Target("live", tmp_path), snapshot, 3.0)
-    finally:
-        released.set()
+    state = read_chain_state(topology, Target("live", tmp_path), snapshot, 3.0)
     status = ClusterStatus(topology, snapshot, state)
     chains = status.to_dict()["chains"]
     counts = {pod: chain["inbound_peers"] for pod, chain in chains.items()}

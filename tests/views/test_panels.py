@@ -18,6 +18,7 @@ from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, Incident, begin_recording
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, CallerIdentity
+from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.model import Interval, IntervalBuilder, MeshlabError, State, Timeline, Topology
 from meshlab.model.spec import data_file, reference
@@ -56,6 +57,19 @@ def fake_cloud(tmp_path: Path) -> FakeCloud:
 @pytest.fixture
 def target(tmp_path: Path) -> Target:
     return make_fast_target(tmp_path / "state")
+
+
+@pytest.fixture
+def bound_target(target: Target, monkeypatch: pytest.MonkeyPatch) -> Target:
+    """A target with the user's clients. Its runs execute in a thread of the test, and are polled often."""
+    for name in (
+        "views.panels.bringup.POLL_S",
+        "views.panels.bringup.IDLE_POLL_S",
+        "provision.run.attach.POLL_S",
+    ):
+        monkeypatch.setattr(f"meshlab.{name}", 0.05)
+    monkeypatch.setattr("meshlab.provision.run.executor.HOLD_POLL_S", 0.05)
+    return replace(target, clients=Clients())
 
 
 @pytest.fixture(autouse=True)
@@ -213,18 +227,18 @@ def test_wrong_approval_phrase_shows_alert(fake_cloud: FakeCloud, cluster: Topol
 
 
 def test_the_whole_phrase_is_shown_and_accepted(
-    fake_cloud: FakeCloud, cluster: Topology, target: Target
+    fake_cloud: FakeCloud, cluster: Topology, bound_target: Target
 ) -> None:
     loss = DataLoss("a", "worker-3", "tron:last-copy", "chain data")
     plan = make_plan(make_step(fake_cloud.path, "a", "named"), losses=(loss,))
     phrase = f"apply {plan.short} wipe tron:last-copy"
-    panel = make_panel(plan, cluster, target)
+    panel = make_panel(plan, cluster, bound_target)
     panel.widget()
     panel._run_all.click()
     with pytest.raises(NotYet, match=phrase):
         panel.result()
     assert all(phrase in text for text in (panel._prompt.value, panel._status.value))
-    assert ClusterPlan(plan, cluster, target).title.endswith(phrase)
+    assert ClusterPlan(plan, cluster, bound_target).title.endswith(phrase)
     panel._approval_input.value = phrase
     panel._run_all.click()
     try:
@@ -234,11 +248,11 @@ def test_the_whole_phrase_is_shown_and_accepted(
 
 
 def test_unchanged_steps_are_folded_and_passed_over(
-    fake_cloud: FakeCloud, cluster: Topology, target: Target
+    fake_cloud: FakeCloud, cluster: Topology, bound_target: Target
 ) -> None:
     steps = [make_step(fake_cloud.path, name, "named") for name in "abcd"]
     plan = make_plan(*steps, actions=dict(zip("abcd", [Action.UNCHANGED, Action.CREATE] * 2, strict=True)))
-    panel = make_panel(plan, cluster, target)
+    panel = make_panel(plan, cluster, bound_target)
     panel.widget()
     assert [name for name, _ in panel._steps.titles] == ["b", "d"] and panel._steps.chosen == "b"
     panel._show_unchanged.value = True
@@ -366,12 +380,12 @@ def test_waiting_run_shows_eta_aborts_and_resumes(
 
 
 def test_diagram_shows_only_the_states_that_were_read(
-    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, bound_target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     live = {"worker-1": State.UP, "worker-2": State.DOWN}
     reboot = make_step(fake_cloud.path, "one", "slow", effects=(Effect("worker-1", during=State.BOOTING),))
     plan = make_plan(reboot, purpose="maintenance")
-    panel = BringUpPanel(plan, cluster, target, live.copy, runner=get_fake_runner())
+    panel = BringUpPanel(plan, cluster, bound_target, live.copy, runner=get_fake_runner())
 
     def read_shown() -> dict[str, str]:
         assert panel.settle()
