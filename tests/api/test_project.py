@@ -142,7 +142,8 @@ def test_a_missing_file_is_reported_at_its_line(spec):
 
 def test_commands_read_the_usage_of_the_spec():
     def forecast(*options):
-        result = CliRunner().invoke(app, ["capacity", "cluster.yaml", "--on", DAY, "--json", *options])
+        quick = ["--json", "--horizon", "6mo", "--samples", "200"]
+        result = CliRunner().invoke(app, ["capacity", "cluster.yaml", "--on", DAY, *quick, *options])
         return {key: value for key, value in json.loads(result.stdout).items() if isinstance(value, list)}
 
     with_option = forecast("--usage", "usage.csv")

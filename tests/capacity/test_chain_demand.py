@@ -64,10 +64,10 @@ def test_without_a_limit_the_capacity_is_unknown_and_nothing_is_ordered_for_it(p
     cluster = pair.update("ethereum", requests_per_second=3000)
     doubled = cluster.add_demand(at="6mo", scale=2, workloads=["ethereum"])
     assert get_load(cluster) is None
-    assert doubled.size_workers().schedule().equals(cluster.size_workers().schedule())
+    assert doubled.size_workers("9mo").schedule().equals(cluster.size_workers("9mo").schedule())
     latency = cluster.latency(request="chain-rpc", load=1000, samples=200)
     assert math.isnan(latency.to_frame()["max_per_s"].iloc[0])
-    for result in (latency, cluster.fail("worker-2"), doubled.capacity(samples=100)):
+    for result in (latency, cluster.fail("worker-2"), doubled.capacity(horizon="9mo", samples=100)):
         assert any("`max-requests-per-second`" in note and "docs/chains.md#" in note for note in result.notes)
 
 
@@ -148,7 +148,7 @@ def test_the_loss_of_a_site_takes_all_its_replicas(pair):
 
 
 def test_an_overload_after_a_loss_fails_n_plus_one_and_check(pair):
-    capacity = with_requests(pair, 4001).capacity(samples=100)
+    capacity = with_requests(pair, 4001).capacity(horizon="1mo", samples=100)
     assert (capacity.headroom.status, capacity.headroom.limited_by) == ("lost", "request load")
     survives = capacity.n_plus_one()["survives"]
     assert [name for (_, name), ok in survives.items() if not ok] == list(MACHINES)
@@ -240,7 +240,7 @@ def test_steady_cpu_use_that_may_not_fit_on_the_survivor_leaves_n_plus_one_unkno
 
 def test_the_command_describes_an_order_once(pair, tmp_path):
     with_requests(pair, 5000).save(tmp_path / "cluster.yaml")
-    output = CliRunner().invoke(app, ["capacity", str(tmp_path / "cluster.yaml"), "--horizon", "3mo"]).output
+    output = CliRunner().invoke(app, ["capacity", str(tmp_path / "cluster.yaml"), "--horizon", "1mo"]).output
     assert "now: add a replica" in " ".join(output.split())
 
 

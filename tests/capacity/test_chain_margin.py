@@ -49,7 +49,7 @@ def test_every_analysis_applies_the_margin(rate, max_load, holds):
     chains = cluster.chains()
     assert (chains.to_frame().loc["ethereum", "limited_by"] != "request capacity") == holds
     assert chains.to_frame().loc["ethereum", "load_after_loss"] == rate / 4000
-    sizing = cluster.size_workers()
+    sizing = cluster.size_workers("3mo")
     assert (sizing.status != "lost") == holds
     assert all(((max_load or "80%") in result.title) != holds for result in (chains, sizing))
 
@@ -71,7 +71,7 @@ def test_the_p99_after_a_loss_must_be_within_max_latency(max_latency, holds):
 
 
 def test_the_replicas_that_are_ordered_for_max_latency_meet_it():
-    fixed = SLOW.update("ethereum", max_latency="350ms").size_workers().fixed
+    fixed = SLOW.update("ethereum", max_latency="350ms").size_workers("3mo").fixed
     assert fixed["ethereum"].replicas == 3
     assert judge(fixed).holds
 
@@ -80,15 +80,15 @@ def test_the_replicas_that_are_ordered_for_max_latency_meet_it():
 def test_no_replica_is_advised_if_idle_ones_exceed_max_latency(max_latency, is_hopeless):
     cluster = SLOW.update("ethereum", max_latency=max_latency)
     assert (find_max_rate(resolve(cluster.topology).upgraded, "ethereum") == 0) == is_hopeless
-    assert ("`service-time`" in cluster.size_workers().title) == is_hopeless
+    assert ("`service-time`" in cluster.size_workers("3mo").title) == is_hopeless
 
 
 def test_capacity_plans_name_a_proxy_that_rejects_the_usual_peak_and_its_fix_works():
     tight = PAIR.update(
         "ethereum", requests_per_second=3000, service_time={"mean": "10ms"}, proxy={"max-in-flight": 5}
     )
-    assert "max-in-flight" in tight.size_workers().title
-    assert "max-in-flight" in tight.capacity().title
+    assert "max-in-flight" in tight.size_workers("3mo").title
+    assert "max-in-flight" in tight.capacity(horizon="3mo", samples=100).title
     [finding] = (finding for finding in review(tight.topology) if finding.rule == "chain-proxy-limit")
     advised = int(re.search(r"\d+", finding.fix)[0])
     fixed = tight.update("ethereum", proxy={"max-in-flight": advised}, consensus_image=CURRENT)

@@ -17,7 +17,7 @@ from meshlab.api.analysis.check import ChangeChecker
 from meshlab.base.environment.clock import today as get_today
 from meshlab.base.reporting.blocks import Table, to_plain_text
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.explore.moving.move import plan_move
+from meshlab.capacity.explore.moving.move import Move, plan_move
 from meshlab.provision.modelled.change import predict_change
 from support.generated_designs import CURRENT_LIGHTHOUSE, generate_design, three_site_design
 
@@ -113,15 +113,15 @@ def edit_chains(cluster: meshlab.Cluster, seed: int) -> meshlab.Cluster:
     return cluster.remove(*returned) if returned else cluster
 
 
-def check_stages(today: meshlab.Cluster, chosen: meshlab.Cluster) -> list[meshlab.Topology]:
-    """Assert that each stage passes `check` and keeps the number of replicas. Return all designs on the way."""
+def check_stages(today: meshlab.Cluster, chosen: meshlab.Cluster) -> Move:
+    """Assert that each stage passes `check` and keeps the number of replicas."""
     move = plan_move(today.topology, chosen.topology, get_today(), PriceSampler(100, 0))
     designs = [today.topology, *(stage.transition.after for stage in move.stages)]
     for before, after in pairwise(designs):
         assert ChangeChecker(before, get_today(), 90 * 86_400).list_problems(after) == []
         assert all(len(after[w.name].machines) >= len(w.machines) for w in today.workloads)
     assert designs[-1] == chosen.topology
-    return designs
+    return move
 
 
 @pytest.mark.parametrize(
@@ -140,8 +140,9 @@ def test_chains_swap_servers_by_way_of_a_temporary_one() -> None:
     chosen = today
     for name, old, new in (("ethereum", one, other), ("tron", other, one)):
         chosen = chosen.update(name, machines=[new if m == old else m for m in today[name].machines])
-    assert [len(design.workers) for design in check_stages(today, chosen)] == [4, 5, 5, 5, 4]
-    move = plan_move(today.topology, chosen.topology, get_today(), PriceSampler(100, 0))
+    move = check_stages(today, chosen)
+    designs = [today, *(stage.transition.after for stage in move.stages)]
+    assert [len(design.workers) for design in designs] == [4, 5, 5, 5, 4]
     sync_days = sum(stage.transition.sync_days for stage in move.stages)
     assert move.usd_once == pytest.approx(400 * sync_days / DAYS_PER_MONTH, rel=0.02)
 
@@ -166,8 +167,10 @@ def test_a_cheaper_server_pays_back_its_move(rented: meshlab.Cluster, tmp_path: 
             search.design(search.recommended, stage=stage)
 
 
-def test_first_page_prices_and_dates_the_move(rented: meshlab.Cluster, tmp_path: Path) -> None:
-    report, (stages, chains) = write_page(rented, replace_both_servers(rented), tmp_path, budget=4000)
+@pytest.mark.usefixtures("without_figures")
+def test_first_page_has_the_price_the_dates_and_the_promise_of_the_move(rented, tmp_path: Path) -> None:
+    today = rented.update(rented.name, users=[{"name": "home", "share": "100%", "latency": {"dc-1": "5ms"}}])
+    report, (stages, chains) = write_page(today, replace_both_servers(today), tmp_path, budget=4000)
     (move, start, synced, once, both_bills), (back, next_start, _, nothing, bill) = stages
     assert all(name in move for name in ("worker-7", "worker-8")) and "worker-1" in back
     assert start < synced == next_start
@@ -178,7 +181,9 @@ def test_first_page_prices_and_dates_the_move(rented: meshlab.Cluster, tmp_path:
     assert f"pays back {math.ceil(once_usd / 500)} months" in report.title
     assert "budget of 4,000 USD per month in stage 1." in report.title and "`check`" not in report.title
     assert [row[:2] for row in chains] == [["solana", "2"]]
-    assert find_numbers(" ".join(parse_page(report.files[0].read_text()).unlinked_text)) == []
+    markup = report.files[0].read_text()
+    assert find_numbers(" ".join(parse_page(markup).unlinked_text)) == []
+    assert "can then be promised in 19 of 20 months: solana 99.5 %" in re.sub("<[^>]+>", "", markup)
 
 
 def test_other_clients_sync_on_a_temporary_server() -> None:
@@ -212,11 +217,3 @@ def test_a_plan_opens_with_the_move_that_its_search_recommends(budget, mark, tmp
     assert tuple(report.to_frame().loc["Which design?"]) == (mark, search.title)
     assert (f'The move to "{search.recommended}"' in report.title) == (mark == "▲ another")
     assert find_numbers(" ".join(parse_page(report.files[0].read_text()).unlinked_text)) == []
-
-
-@pytest.mark.usefixtures("without_figures")
-def test_the_page_of_a_chosen_design_says_what_it_can_promise(rented, tmp_path: Path) -> None:
-    today = rented.update(rented.name, users=[{"name": "home", "share": "100%", "latency": {"dc-1": "5ms"}}])
-    report, _ = write_page(today, replace_both_servers(today), tmp_path)
-    text = re.sub("<[^>]+>", "", report.files[0].read_text())
-    assert "can then be promised in 19 of 20 months: solana 99.5 %" in text

@@ -55,7 +55,7 @@ def test_replicas_that_the_load_does_not_need_are_named():
     def is_named(rate):
         sizing = cluster.update(
             "ethereum", requests_per_second=rate, max_requests_per_second=4000
-        ).size_workers()
+        ).size_workers("3mo")
         return any("replicas on worker-7" in note for note in sizing.notes)
 
     assert is_named(300)
@@ -71,6 +71,6 @@ def test_a_budget_is_not_spent_on_slowing_a_group_of_users():
 
 
 def test_an_impossible_promise_names_the_common_causes(rented):
-    search = rented.explore(min_availability={"ethereum": 0.999999})
+    search = rented.explore(min_availability={"ethereum": 0.999999}, horizon="3mo", samples=200)
     assert search.recommended is None
     assert "`bad-changes`" in search.notes[0]

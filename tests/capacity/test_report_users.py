@@ -80,9 +80,11 @@ def test_a_promise_is_the_highest_objective_that_is_rarely_missed() -> None:
 
 def test_the_latency_after_a_loss_covers_the_losses_that_the_chain_must_survive() -> None:
     def read_p99_ms(cluster) -> float:
-        return cluster.report(samples=100).promises().loc[("europe", "ethereum"), "p99_after_loss_ms"]
+        promises = cluster.report(horizon="1mo", samples=100).promises()
+        return promises.loc[("europe", "ethereum"), "p99_after_loss_ms"]
 
-    one_site = build(ethereum=1000).remove("solana").update("worker-5", site="dc-1")
+    one_site = build(ethereum=1000).remove("solana", "worker-1", "worker-3", "worker-4", "worker-6")
+    one_site = one_site.update("worker-5", site="dc-1")
     assert read_p99_ms(one_site) < 100
     assert read_p99_ms(one_site.update("ethereum", survives="site")) == math.inf
     assert read_p99_ms(one_site.update("ethereum", machines=["worker-2"])) == math.inf

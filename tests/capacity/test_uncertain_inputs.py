@@ -39,7 +39,7 @@ def test_a_draw_of_the_request_limit_gives_the_overload_of_that_spec() -> None:
 def test_a_gain_that_depends_on_the_request_limit_asks_for_a_load_test(rate: int, is_clear: bool) -> None:
     """With a higher limit than stated, one replica serves 1,050 requests per second, but never 2,100."""
     search = TRON.update("tron", requests_per_second=rate, max_requests_per_second=1000).explore(
-        horizon="1mo"
+        horizon="1mo", samples=200
     )
     assert search.design(search.recommended)["tron"].replicas > 2
     assert ("no clear difference" in search.title) != is_clear

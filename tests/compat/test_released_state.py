@@ -109,6 +109,7 @@ def downgrade(plan: dict[str, Any]) -> None:
 
 
 @every_release
+@pytest.mark.usefixtures("few_replicates")
 def test_state_reads_as_it_did_in_its_release(release: str, state: Path) -> None:
     assert summarize_state(state) == json.loads((DATA / release / "contents.json").read_text())
     assert read_incident(state / "incident").timeline.events

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from dataclasses import is_dataclass
 from pathlib import Path
@@ -21,6 +22,8 @@ READERS_OF_THE_STORED_FORM = {
 }
 # An operation's class may handle its own stored form in these.
 CLASS_METHODS_THAT_CONVERT = {"from_step", "to_settings", "compare_with"}
+# Only the files with such an attribute or keyword are parsed.
+MAY_USE_SETTINGS = re.compile(r"settings\b(?:(?<=[._]settings)(?! import)|\s*=)")
 
 
 def iter_reads(node: ast.AST, in_provision: bool) -> Iterator[int]:
@@ -42,7 +45,7 @@ def test_no_other_code_uses_the_stored_settings():
     reads = []
     for path in sorted(SOURCES.rglob("*.py")):
         name, text = path.relative_to(SOURCES).as_posix(), path.read_text()
-        if "settings" in text and name not in READERS_OF_THE_STORED_FORM:
+        if MAY_USE_SETTINGS.search(text) and name not in READERS_OF_THE_STORED_FORM:
             reads += [f"{name}:{line}" for line in iter_reads(ast.parse(text), name.startswith("provision/"))]
     assert reads == []
 

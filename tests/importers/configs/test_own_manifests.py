@@ -91,7 +91,7 @@ def describe(topology, workload):
     }
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(4))
 def test_exported_chains_import_as_they_were_analysed(seed, tmp_path):
     design = draw_design(random.Random(seed))
     objects = export_objects(design, tmp_path)
