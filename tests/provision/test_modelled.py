@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from itertools import pairwise
 from unittest.mock import Mock
 
@@ -18,6 +18,7 @@ from meshlab.model.spec import parse
 from meshlab.provision.modelled import target
 from meshlab.provision.modelled.change import predict_change
 from meshlab.provision.modelled.predicted_change import PredictedChange
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.change_summary import list_writes
 from meshlab.provision.run.restart_causes import find_restart_causes
 from support.exports import with_versions
@@ -81,10 +82,21 @@ def summarize(change: PredictedChange) -> dict[str, list[str]]:
     return {kind: sorted(names) for kind, names in effects.items() if names}
 
 
+def predict(text: str, *replacements: tuple[str, str]) -> PredictedChange:
+    return predict_change(parse_once(text), edit(text, *replacements))
+
+
 @pytest.fixture(params=["omni", "direct"])
 def preview(request) -> Preview:
-    text = HARDENED if request.param == "omni" else DIRECT
-    return lambda *replacements: predict_change(parse_once(text), edit(text, *replacements))
+    """For changes that reach the machines. The steps of Vault, the chains and AWS are the same in both modes."""
+    return partial(predict, HARDENED if request.param == "omni" else DIRECT)
+
+
+@cache
+def shrink(topology: Topology) -> Topology:
+    """Keep only Ethereum's workers. A change of the machine config takes time for each machine."""
+    others = ("solana", "tron", "worker-1", "worker-3", "worker-4", "worker-6")
+    return meshlab.load(topology).remove(*others).topology
 
 
 def test_no_change_has_no_effect(preview: Preview) -> None:
@@ -95,8 +107,6 @@ REFUSED = {
     "vault downgrade": [("vault:2.0.4", "vault:2.0.3")],
     "openbao": [("hashicorp/vault:2.0.4", "openbao/openbao:2.5.0"), ("vault: vault}", "vault: openbao}")],
     "vault volume": [("storage: 10GiB", "storage: 20GiB")],
-    "kubernetes downgrade": [("v1.36.3", "v1.34.3")],
-    "talos downgrade": [("talos: v1.14.7", "talos: v1.14.0")],
     "pod network": [("networks:\n", "networks:\n  pods: 10.200.0.0/16\n")],
     "service network": [("networks:\n", "networks:\n  services: 10.112.0.0/16\n")],
     "cluster name": [("name: hardened", "name: production")],
@@ -104,9 +114,6 @@ REFUSED = {
     "subnet": [("10.22.3.0/24", "10.22.3.0/25")],
     "etcd address": [("10.22.3.11", "10.22.3.12")],
     "architecture": [("m6i.2xlarge", "m7g.2xlarge")],
-    "skipped minor release": [("v1.36.3", "v1.38.0")],
-    "renamed holder of vault": [("master-3", "master-c")],
-    "partition": [("storage: 5.5TiB", "storage: 7.5TiB")],
     "swapped chains": [
         ("[worker-2, worker-5]", "[worker-2, worker-6]"),
         ("worker-5: ethereum-1", "worker-6: ethereum-1"),
@@ -114,6 +121,13 @@ REFUSED = {
     ],
     "chain network": [("role: ethereum\n", "role: ethereum\n    chain-network: sepolia\n")],
     "unsupported client": [("ethereum/client-go:v1.17.12", "nethermind/nethermind:1.35.0")],
+}
+REFUSED_FOR_MACHINES = {
+    "kubernetes downgrade": [("v1.36.3", "v1.34.3")],
+    "talos downgrade": [("talos: v1.14.7", "talos: v1.14.0")],
+    "skipped minor release": [("v1.36.3", "v1.38.0")],
+    "renamed holder of vault": [("master-3", "master-c")],
+    "partition": [("storage: 5.5TiB", "storage: 7.5TiB")],
     "encryption": [
         add_patch(
             "{apiVersion: v1alpha1, kind: VolumeConfig, name: STATE,"
@@ -124,8 +138,13 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_impossible_change_is_refused(preview: Preview, name: str) -> None:
-    assert preview(*REFUSED[name]).refusals
+def test_impossible_change_is_refused(name: str) -> None:
+    assert predict(DIRECT, *REFUSED[name]).refusals
+
+
+@pytest.mark.parametrize("name", REFUSED_FOR_MACHINES)
+def test_impossible_change_of_machines_is_refused(preview: Preview, name: str) -> None:
+    assert preview(*REFUSED_FOR_MACHINES[name]).refusals
 
 
 def test_a_shared_setting_changes_one_machine_at_a_time(preview: Preview) -> None:
@@ -141,8 +160,8 @@ def test_mode_cannot_change() -> None:
     assert predict_change(parse_once(HARDENED), parse_once(DIRECT)).refusals
 
 
-def test_new_images_restart_their_pods(preview: Preview) -> None:
-    predicted = preview(("v1.17.12", "v1.17.13"), ("vault:2.0.4", "vault:2.0.5"))
+def test_new_images_restart_their_pods() -> None:
+    predicted = predict(HARDENED, ("v1.17.12", "v1.17.13"), ("vault:2.0.4", "vault:2.0.5"))
     assert summarize(predicted) == {"restarts": ["ethereum-0", "ethereum-1", "vault-0", "vault-1", "vault-2"]}
 
 
@@ -167,8 +186,8 @@ def test_removed_replica_loses_its_data(preview: Preview) -> None:
     ]
 
 
-def test_removed_chain_loses_its_last_copy(preview: Preview) -> None:
-    predicted = preview((TRON, ""))
+def test_removed_chain_loses_its_last_copy() -> None:
+    predicted = predict(HARDENED, (TRON, ""))
     assert predicted.last_copies == ["tron"] and len(predicted.losses) == 2
 
 
@@ -265,9 +284,13 @@ def test_instance_type_reboots_the_control_plane_and_changes_the_bill(preview: P
 
 
 def test_patch_reboots_only_if_it_must(preview: Preview) -> None:
-    assert not summarize(preview(add_patch("{machine: {sysctls: {vm.swappiness: '1'}}}")))
+    def patch_worker(patch: str) -> PredictedChange:
+        return preview(("name: worker-5,", f"name: worker-5, patches: [{patch}],"))
+
+    predicted = patch_worker("{machine: {sysctls: {vm.swappiness: '1'}}}")
+    assert not summarize(predicted) and not predicted.is_empty
     files = "{machine: {files: [{path: /var/a, op: create, permissions: 420, content: a}]}}"
-    assert preview(add_patch(files)).reboots
+    assert patch_worker(files).reboots == ["worker-5"]
 
 
 def test_concurrent_probes_share_one_set_of_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -275,8 +298,13 @@ def test_concurrent_probes_share_one_set_of_secrets(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(SecretsBundle, "generate", generate)
     monkeypatch.setattr(target, "_SECRETS", SingleFlightCache())
     patched = edit(DIRECT, add_patch("{machine: {sysctls: {vm.swappiness: '1'}}}"))
-    assert not predict_change(parse_once(DIRECT), patched).refusals
+    assert not summarize(predict_change(shrink(parse_once(DIRECT)), shrink(patched)))
     assert generate.call_count == 1
+
+
+@cache
+def plan_unchanged(topology: Topology) -> tuple[Plan, ...]:
+    return predict_change(topology, topology).plans
 
 
 @pytest.mark.parametrize(
@@ -291,17 +319,17 @@ def test_concurrent_probes_share_one_set_of_secrets(monkeypatch: pytest.MonkeyPa
 def test_a_turn_of_a_rollout_is_drift_only_if_the_spec_is_unchanged(
     text: str, change: tuple[str, str]
 ) -> None:
-    base, edited = parse_once(text), edit(text, change)
+    base, edited = shrink(parse_once(text)), shrink(edit(text, change))
     [plan] = predict_change(base, edited).plans
     for applied, expected in ((base, []), (edited, ["drift"])):
-        earlier = predict_change(applied, applied).plans
+        earlier = plan_unchanged(applied)
         causes = find_restart_causes(plan, earlier, has_spec_edits=applied is base, has_unfinished_run=False)
         assert [cause.kind for cause in causes] == expected
 
 
-def test_seal_needs_its_migration(preview: Preview) -> None:
+def test_seal_needs_its_migration() -> None:
     expected = {"operations": ["--migrate-seal"], "restarts": ["vault-0", "vault-1", "vault-2"]}
-    assert summarize(preview(("seal: awskms", "seal: shamir"))) == expected
+    assert summarize(predict(HARDENED, ("seal: awskms", "seal: shamir"))) == expected
 
 
 def test_the_shamir_seal_changes_nothing_where_only_the_workloads_were_deployed() -> None:
