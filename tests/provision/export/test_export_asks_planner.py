@@ -13,7 +13,7 @@ from meshlab.live.omni import template
 from meshlab.model import InputError
 from meshlab.provision.export.change import RefusedChange
 from meshlab.provision.state.approval import NotApproved
-from support.chain_designs import EXPOSED, build_pair
+from support.chain_designs import EXPOSED, add_replica, build_pair
 from support.exports import export, read_files, read_objects, unpack_released, with_versions
 
 SECRET = "hunter2SECRET"
@@ -89,6 +89,18 @@ def pair():
     return build_pair().update("ethereum", mode="archive")
 
 
+@pytest.fixture(scope="module")
+def exported_pair(tmp_path_factory, pair):
+    export(pair, folder := tmp_path_factory.mktemp("pair") / "out")
+    return folder
+
+
+@pytest.fixture
+def folder(tmp_path, exported_pair):
+    """A folder with the export of the pair."""
+    return shutil.copytree(exported_pair, tmp_path / "out")
+
+
 def export_with_consent(cluster, folder, *options):
     """Follow the advice of a first attempt. Return the names that it asks for, and the erased data."""
     before = read_files(folder)
@@ -149,14 +161,12 @@ def test_export_and_check_agree_on_each_edit(tmp_path, archive, name):
     ("name", "reason"),
     [("less history", "last copy"), ("pod network", "networks.pods"), ("one Vault voter", "no quorum")],
 )
-def test_an_unsafe_edit_is_refused(tmp_path, pair, name, reason):
-    export(pair, folder := tmp_path / "out")
+def test_an_unsafe_edit_is_refused(folder, pair, name, reason):
     with pytest.raises(RefusedChange, match=reason):
         export(EDITS[name](pair), folder)
 
 
-def test_pruning_needs_consent_once(tmp_path, pair):
-    export(pair, folder := tmp_path / "out")
+def test_pruning_needs_consent_once(folder, pair):
     pruned = EDITS["less history, accepted"](pair)
     names, _ = export_with_consent(pruned, folder)
     assert set(names) == {"chains/data-ethereum-0-0", "chains/data-ethereum-1-0", "ethereum:last-copy"}
@@ -197,9 +207,8 @@ def test_another_disk_passphrase_is_refused_although_the_folder_has_none(tmp_pat
         export(encrypt("another", sysctls={"vm.swappiness": "1"}), folder)
 
 
-def test_an_export_that_was_never_applied_can_be_taken_back(tmp_path, pair):
+def test_an_export_that_was_never_applied_can_be_taken_back(tmp_path, folder, pair):
     pair.save(running := tmp_path / "running.yaml")
-    export(pair, folder := tmp_path / "out")
     before = read_objects(folder)
     export(pair.update("vault-server", image="hashicorp/vault:2.99.0"), folder)
     with pytest.raises(RefusedChange, match="--against"):
@@ -238,12 +247,12 @@ def test_volumes_that_an_earlier_release_left_unencrypted_get_no_key(tmp_path):
     template = (folder := tmp_path / "omni") / "omni-template.yaml"
     export(cluster, folder, "--against", base)
     assert "kms:" not in template.read_text()
-    export_with_consent(move_replica(cluster), folder)
+    export(add_replica(cluster), folder)
     assert template.read_text().count("kms:") == 1
 
     template.unlink()
     with pytest.raises(InputError, match="encrypted"):
-        export(move_replica(cluster), folder)
+        export(add_replica(cluster), folder)
 
 
 def test_a_folder_without_an_index_is_upgraded_with_backups(tmp_path):

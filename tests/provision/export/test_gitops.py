@@ -26,6 +26,7 @@ from meshlab.provision.export.files import KUBERNETES_FILE, ExportContent, build
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.kubernetes.objects import list_manifests
 from support import needs
+from support.chain_designs import build_pair
 from support.exports import accept_no_backups, export_files, read_files, write_export
 
 HARDENED = meshlab.load("hardened")
@@ -112,7 +113,9 @@ def test_a_url_with_a_secret_is_refused(url):
 
 def test_a_redacted_patch_gets_a_warning_and_git_ignores_the_secrets_of_the_commands(tmp_path):
     (tmp_path / ".gitignore").write_text("mine")
-    topology = meshlab.load(HARDENED.to_dict() | {"patches": [{"machine": {"env": {"GOGC": "50"}}}]}).topology
+    topology = meshlab.load(
+        build_pair().to_dict() | {"patches": [{"machine": {"env": {"GOGC": "50"}}}]}
+    ).topology
     for _ in range(2):
         [warning] = write_export(topology, "direct", tmp_path).warnings
     assert "REDACTED" in warning and warning in (tmp_path / "README.md").read_text()
@@ -195,9 +198,10 @@ def test_only_unedited_generated_files_are_removed(tmp_path):
 def test_a_file_of_the_user_is_replaced_only_with_consent_and_a_backup(tmp_path, name):
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text("mine")
+    topology = build_pair().topology
     with pytest.raises(InputError, match=name):
-        write_export(HARDENED.topology, None, tmp_path)
+        write_export(topology, None, tmp_path)
     assert list(read_files(tmp_path).values()) == [b"mine"]
 
-    write_export(HARDENED.topology, None, tmp_path, overwrite=True)
+    write_export(topology, None, tmp_path, overwrite=True)
     assert (tmp_path / name).read_text() != "mine" and b"mine" in read_files(tmp_path).values()

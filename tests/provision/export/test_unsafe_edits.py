@@ -6,6 +6,7 @@ import pytest
 
 import meshlab
 from meshlab.provision.plan.builder import CannotPlan
+from support.chain_designs import build_pair
 from support.exports import read_files, with_versions, write_export
 
 PASSWORD = "hunter2SECRET"
@@ -54,7 +55,7 @@ def test_another_seal_is_refused(tmp_path, starter):
 
 
 def test_omni_gets_new_versions_of_talos_and_kubernetes_in_separate_exports(tmp_path):
-    cluster = meshlab.load("hardened")
+    cluster = build_pair()
     write_export(cluster.topology, None, tmp_path)
     first = with_versions(cluster, talos="v1.14.99")
     both = with_versions(first, kubernetes="v1.36.99")

@@ -126,14 +126,13 @@ def test_no_export_touches_the_owners_additions_to_the_proxy(tmp_path):
     cluster = build_networks()
     export(cluster, folder := tmp_path / "out")
     (folder / "haproxy.local.cfg").write_text("mine")
-    export(cluster.update("ethereum", proxy={"max-in-flight": 48}), folder, "--overwrite")
-    export(cluster.update("ethereum", proxy=None).update("sepolia", proxy=None), folder)
-    assert (folder / "haproxy.local.cfg").read_text() == "mine"
-
-    export(cluster, folder)
     (folder / "haproxy.cfg").write_text("edited")
     with pytest.raises(InputError, match=r"haproxy\.local\.cfg"):
         export(cluster, folder)
+
+    export(cluster.update("ethereum", proxy={"max-in-flight": 48}), folder, "--overwrite")
+    export(cluster.update("ethereum", proxy=None).update("sepolia", proxy=None), folder)
+    assert (folder / "haproxy.local.cfg").read_text() == "mine"
 
 
 def test_an_upgrade_keeps_the_config_layout_that_omni_created_the_cluster_with(tmp_path):
