@@ -38,6 +38,7 @@ def record_run(plan: Plan, topology: Topology, target: Target, outcome: Outcome 
         plan = replace(plan, serial=journal.next_serial())
         _write_run_directory(workspace.run(plan.run), plan, without_patches(topology), target)
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
+        journal._db.execute("PRAGMA synchronous=OFF")  # Otherwise each step waits for the disk.
         for step in plan if outcome is Outcome.DONE else ():
             journal.add(plan.run, step.id, RecordKind.RESULT)
         journal.set_outcome(plan.run, outcome)

@@ -18,11 +18,12 @@ from fakes import manifests, pki
 from fakes.memory_storage import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.api_faults import ApiFault
+from meshlab.live import kubernetes_transport
 from meshlab.live.errors import NoRouteError
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
 from meshlab.live.secret import Secret
 from support.addresses import network, to_loopback_prefix
-from support.api_servers import LONG_TIMEOUTS, SHORT_TIMEOUTS, ApiServerGroup
+from support.api_servers import LONG_TIMEOUTS, ApiServerGroup
 from support.clock import WAIT_TIMEOUT_S
 
 OTHER_HOST = f"{to_loopback_prefix(network(3))}.0.9"
@@ -92,10 +93,18 @@ def test_unknown_kind_is_named(api: KubernetesApi) -> None:
         api.list("v1", "Vault")
 
 
-def test_fails_over_from_unresponsive_server(servers: ApiServerGroup, unresponsive_url: str) -> None:
-    # Long enough for the healthy server to respond on a busy host.
-    timeouts = Timeouts(connect_s=10.0, answer_s=10.0)
-    with servers.connect(unresponsive_url, servers.urls()[0], timeouts=timeouts) as api:
+def test_fails_over_from_unresponsive_server(
+    servers: ApiServerGroup, unresponsive_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send = kubernetes_transport.send_request
+
+    def send_request(pool, method, url, *arguments, timeout, **options):
+        """The healthy server keeps its long timeout, which it needs on a busy host."""
+        timeout = 0.05 if url.startswith(unresponsive_url) else timeout
+        return send(pool, method, url, *arguments, timeout=timeout, **options)
+
+    monkeypatch.setattr(kubernetes_transport, "send_request", send_request)
+    with servers.connect(unresponsive_url, servers.urls()[0]) as api:
         assert {n["metadata"]["name"] for n in api.list("v1", "Namespace")} >= {"default"}
         assert api.server == servers.urls()[0]
 
@@ -121,7 +130,7 @@ def test_error_lists_all_unreachable_servers(servers: ApiServerGroup, unresponsi
     with socket.create_server((OTHER_HOST, 0)) as listener:
         dead = f"https://{OTHER_HOST}:{listener.getsockname()[1]}"
     with (
-        servers.connect(unresponsive_url, dead, timeouts=SHORT_TIMEOUTS) as api,
+        servers.connect(unresponsive_url, dead, timeouts=Timeouts(connect_s=0.05, answer_s=0.05)) as api,
         pytest.raises(KubernetesError) as caught,
     ):
         api.list("v1", "Namespace")
@@ -176,7 +185,7 @@ def pod(api: KubernetesApi) -> Iterator[EchoPod]:
             return
 
     server = ThreadingHTTPServer((POD_HOST, 0), EchoHandler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     metadata = {"name": "vault-0", "namespace": "default"}
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {**metadata, "name": "default"}}
     containers = {"containers": [{"name": "vault", "image": "openbao"}]}

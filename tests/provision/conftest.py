@@ -45,6 +45,12 @@ def target(tmp_path: Path) -> Target:
     return make_fast_target(tmp_path / "state")
 
 
+@pytest.fixture
+def without_aws_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Retry at once. A plan asks `target`'s AWS endpoint who owns its resources, and nothing listens there."""
+    monkeypatch.setattr("botocore.retries.standard.ExponentialBackoff.delay_amount", lambda *_: 0)
+
+
 @pytest.fixture(scope="session")
 def cluster() -> Topology:
     return reference()

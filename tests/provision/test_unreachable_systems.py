@@ -18,7 +18,7 @@ from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
-from meshlab.live.vault import VaultError
+from meshlab.live.vault import VaultError, transport
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import _probe_with_retry, compare
 from meshlab.provision.plan.outcome import Absent, Probe, StepFailed, Unclear, Unreachable
@@ -193,6 +193,7 @@ def test_all_probes_of_a_pod_on_a_dead_machine_share_two_attempts(
 ) -> None:
     plan = plan_bringup(cluster, target, compare_live=False)
     attempts = count_pod_streams(monkeypatch, error)
+    monkeypatch.setattr(transport, "RETRY_DELAYS_S", [0] * len(transport.RETRY_DELAYS_S))
     with share_breaker():
         for _ in range(2):  # A rollout compares the plan twice, with new connections.
             context = make_context(target)

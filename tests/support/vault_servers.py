@@ -7,6 +7,7 @@ import signal
 import ssl
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -40,6 +41,8 @@ storage "raft" {{
   path = "{data}"
   node_id = "vault-{number}"
   performance_multiplier = 1
+  autopilot_reconcile_interval = "200ms"
+  autopilot_update_interval = "200ms"
   {joins}
 }}
 """
@@ -160,9 +163,14 @@ class VaultSite:
         with self.client(0) as client:
             until(lambda: client.health().code == 501)
             keys = client.initialize(keep, shares=shares, threshold=threshold)
-        for number in range(3):
+
+        def unseal(number: int) -> None:
             with self.client(number) as client:
-                until(lambda client=client: _try_unseal(client, keys))
+                until(lambda: _try_unseal(client, keys))
+
+        unseal(0)
+        with ThreadPoolExecutor() as pool:  # Each of the others waits seconds for its next attempt to join.
+            list(pool.map(unseal, (1, 2)))
         with self.client(0, keys.root_token) as client:
             client.configure_autopilot(server_stabilization_time="1s", min_quorum=3)
             until(lambda: len(client.autopilot().voters) == 3)

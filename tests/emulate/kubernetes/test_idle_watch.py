@@ -12,7 +12,7 @@ from meshlab.emulate.kubernetes.server.watching import WatchStream
 from meshlab.emulate.kubernetes.storage.watchcache import WatchCache
 
 
-def serve_idle_watch(*, bookmarks: bool) -> tuple[list[str], int]:
+def serve_idle_watch(*, bookmarks: bool, timeout_s: float) -> tuple[list[str], int]:
     """Serve a watch for ten bookmark intervals. Return its event types and how often it waited for an event."""
     cache = WatchCache()
     cache.load([], revision=1)
@@ -20,21 +20,24 @@ def serve_idle_watch(*, bookmarks: bool) -> tuple[list[str], int]:
         get_resource("pods"), namespace="", name="", subresource="", tail="", method="GET", watch=True
     )
     registry = Mock(get_cache=lambda resource: cache)
-    stream = WatchStream(registry, info, lambda item: True, table_include=None, bookmark_every_s=0.1)
+    stream = WatchStream(
+        registry, info, lambda item: True, table_include=None, bookmark_every_s=timeout_s / 10
+    )
     response = AsyncMock()
+    query = {"timeoutSeconds": str(timeout_s), "allowWatchBookmarks": str(bookmarks)}
     with patch.object(asyncio.Queue, "get", autospec=True, side_effect=asyncio.Queue.get) as get:
-        asyncio.run(stream.serve(response, {"timeoutSeconds": "1", "allowWatchBookmarks": str(bookmarks)}))
+        asyncio.run(stream.serve(response, query))
     return [json.loads(call.args[0])["type"] for call in response.write.await_args_list], get.await_count
 
 
 def test_watch_without_bookmarks_sleeps_until_its_timeout() -> None:
-    events, waits = serve_idle_watch(bookmarks=False)
+    events, waits = serve_idle_watch(bookmarks=False, timeout_s=0.1)
     assert events == []
     assert 1 <= waits <= 2  # A timer can fire one clock tick early.
 
 
 def test_watch_with_bookmarks_wakes_once_per_bookmark() -> None:
-    events, waits = serve_idle_watch(bookmarks=True)
+    events, waits = serve_idle_watch(bookmarks=True, timeout_s=1)
     assert set(events) == {"BOOKMARK"}
     assert len(events) >= 2
     assert waits <= 2 * len(events)

@@ -55,7 +55,7 @@ class Pricing(BaseHTTPRequestHandler):
 def session() -> Iterator[AwsSession]:
     Pricing.asked = []
     server = ThreadingHTTPServer(("127.0.0.1", 0), Pricing)
-    thread = threading.Thread(target=server.serve_forever)
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
     thread.start()
     session = AwsSession("us-east-1", endpoint_url=f"http://127.0.0.1:{server.server_address[1]}")
     yield session

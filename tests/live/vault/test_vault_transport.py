@@ -15,7 +15,7 @@ import pytest
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
-from meshlab.live.vault import VaultClient, VaultError
+from meshlab.live.vault import VaultClient, VaultError, transport
 from meshlab.live.vault.transport import Dial
 
 AUTHORITY = pki.create_ca("ecdsa", organization="vault")
@@ -104,7 +104,10 @@ def test_failed_port_forward_is_unreachable() -> None:
     assert caught.value.kind == "unreachable"
 
 
-def test_transient_port_forward_errors_are_retried(server: FakeVaultServer) -> None:
+def test_transient_port_forward_errors_are_retried(
+    server: FakeVaultServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transport, "RETRY_DELAYS_S", [0] * len(transport.RETRY_DELAYS_S))
     refusals = [KubernetesError("too many requests", 429), KubernetesError("internal error", 500)]
 
     def busy(verify: bool) -> ssl.SSLSocket:

@@ -23,6 +23,8 @@ from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.steps import add_vault_steps
 from support.provision.operation_context import make_context
 
+pytestmark = pytest.mark.usefixtures("without_aws_backoff")
+
 IMAGE = "hashicorp/vault:2.0.4"
 SHAMIR = Seal("shamir", False, False)
 KMS = Seal("awskms", False, False)

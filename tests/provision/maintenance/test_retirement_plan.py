@@ -20,6 +20,8 @@ from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
 from support.workload_clusters import make_rack
 
+pytestmark = pytest.mark.usefixtures("without_aws_backoff")
+
 
 @pytest.fixture
 def larger_cluster(cluster: Topology) -> Topology:

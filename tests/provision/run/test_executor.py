@@ -83,7 +83,10 @@ def test_unrecorded_resource_is_planned_as_adoption(fake_cloud: FakeCloud, targe
         assert compare(plan, make_context(target), journal).actions == {"vpc": Action.ADOPT}
 
 
-def test_throttled_call_is_retried_with_same_token(fake_cloud: FakeCloud, target: Target) -> None:
+def test_throttled_call_is_retried_with_same_token(
+    fake_cloud: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("meshlab.provision.run.attempt.BACKOFF_S", 0.01)
     plan = make_plan(make_step(fake_cloud.path, "vpc", "flaky"))
     assert execute_plan(plan, target) is Outcome.DONE
     with open_journal(target) as journal:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import hashlib
+import time
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +14,7 @@ from meshlab.live.target import Target
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore, SnapshotDamaged
 from meshlab.provision.state.workspace import Workspace
+from support.clock import ManualClock
 
 CHUNKS = [b"canary-in-etcd " * 100, b"", b"the end"]
 
@@ -94,7 +97,12 @@ def test_invalid_snapshot_is_not_kept(snapshot_store: EncryptedSnapshotStore) ->
     assert snapshot_store.names() == ()
 
 
-def test_a_snapshot_never_takes_the_name_of_the_one_before(snapshot_store: EncryptedSnapshotStore) -> None:
+def test_a_snapshot_never_takes_the_name_of_the_one_before(
+    snapshot_store: EncryptedSnapshotStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = ManualClock()
+    manual_time = Mock(wraps=time, sleep=clock.sleep, gmtime=lambda: time.gmtime(clock.now()))
+    monkeypatch.setattr("meshlab.provision.state.snapshot_store.time", manual_time)
     for _ in range(3):
         snapshot_store.save(f"vault-{snapshot_store.choose_timestamp()}-a538e80f", CHUNKS)
     assert len(snapshot_store.names()) == 3

@@ -19,6 +19,7 @@ from unittest.mock import Mock
 import pytest
 
 from meshlab.live.secret import Secret
+from meshlab.provision.state import hung_writer
 from meshlab.provision.state import journal as journals
 from meshlab.provision.state.journal import Fenced, Journal, JournalDamaged, JournalError, read_record
 from meshlab.provision.state.lease import Busy, Lease, is_runner_alive, is_runner_hung
@@ -120,7 +121,9 @@ def test_an_older_runner_is_stopped_by_the_fence(workspace: Workspace) -> None:
         assert len(newer.records()) == 1
 
 
-def test_hung_writer_is_killed_and_rolled_back(workspace: Workspace) -> None:
+def test_hung_writer_is_killed_and_rolled_back(workspace: Workspace, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(journals, "BUSY_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(hung_writer, "_SAMPLE_INTERVAL_S", 0)
     code = f"""
 import os, signal
 from pathlib import Path
@@ -135,6 +138,12 @@ with journal._transaction() as db:
         journal.add("r", "vpc", RecordKind.INTENT)
         with spawn_python(code) as stopped:
             assert stopped.stdout and stopped.stdout.readline() == "writing\n"
+
+            def kill_and_wait(path: Path) -> bool:
+                """The journal's short timeout must not depend on how soon the process ends."""
+                return hung_writer.kill_hung_writer(path) and bool(stopped.wait(WAIT_TIMEOUT_S))
+
+            monkeypatch.setattr(journals, "kill_hung_writer", kill_and_wait)
             journal.add("r", "vpc", RecordKind.RESULT)
             assert stopped.wait(WAIT_TIMEOUT_S) == -signal.SIGKILL
         assert [record.kind for record in journal.records()] == [RecordKind.INTENT, RecordKind.RESULT]

@@ -107,7 +107,8 @@ def test_pod_on_unready_node_is_not_serving(cluster: Topology, target: Target) -
     assert extract_absent_values(check(with_api(target, api))) == ["tron-0", "worker-3"]
 
 
-def test_initial_sync_passes_verification(cluster: Topology, target: Target) -> None:
+def test_initial_sync_passes_verification(target: Target, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("meshlab.provision.systems.chains.sync_status.SAMPLE_INTERVAL_S", 0.02)
     parts = {"chains": [{"role": "tron", "pod": "tron-0", "machine": "worker-3"}]}
     served, _ = check_chain_nodes(
         with_api(target, FakeTronApi(behind=900 * DAY)), VerificationSubject([], parts)

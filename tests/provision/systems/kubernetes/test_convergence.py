@@ -104,7 +104,7 @@ def serve_webhook(api: KubernetesApi, folder: Path) -> Iterator[None]:
     tls.load_cert_chain(folder / "webhook.pem")
     with HTTPServer(("127.0.0.1", 0), WebhookHandler) as server:
         server.socket = tls.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         rule = {"apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["statefulsets"]}
         webhook = {
             "name": "policy.example.com",
