@@ -1,3 +1,3 @@
 """The version, in its own module so that any package can import it."""
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
