@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from datetime import date
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from meshlab.model.reference_date import today
 from meshlab.model.tables.clients import RowSelector
@@ -155,6 +155,13 @@ def _draw_triangular(
 
     rng = np.random.default_rng([seed, *stream.encode()])
     return triangular_quantile(rng.random(count), low, mode, high)
+
+
+def compute_median(values: NDArray[Any]) -> float:
+    """Return the median. It selects one element where `np.median` selects three, which is several times slower."""
+    ordered = values.copy()
+    ordered.partition(len(values) // 2)
+    return float(ordered[: (len(values) + 1) // 2].max() + ordered[len(values) // 2]) / 2
 
 
 def triangular_quantile(p: NDArray[np.float64], low: float, mode: float, high: float) -> NDArray[np.float64]:

@@ -7,8 +7,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-import numpy as np
-
 from meshlab.capacity.cost.line import (
     GB,
     GIB,
@@ -29,6 +27,7 @@ from meshlab.model.hardware.billing import EBS_TYPES, get_billing_category, get_
 from meshlab.model.tables.loading import UNIT_SCALE, load_disk_table
 from meshlab.review.endpoint_host import find_own_dns_name
 from meshlab.review.interface import is_specified
+from meshlab.simulate.input_samples import compute_median
 
 
 class _InstanceKind(NamedTuple):
@@ -222,7 +221,7 @@ def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:
     source = f"{flow.source}; {sampler.format_sources('price', item)}"
     name = f"{flow.name}, {boundary_label}"
     shares = {flow.workload: 1.0} if flow.workload else {}
-    return BillLine(name, float(np.median(flow.bytes)) / GB, "GB", monthly_usd, source, shares=shares)
+    return BillLine(name, compute_median(flow.bytes) / GB, "GB", monthly_usd, source, shares=shares)
 
 
 def _price_nat_traffic(
@@ -234,4 +233,4 @@ def _price_nat_traffic(
     processed_gb = private_fraction * sum((flow.bytes for flow in egress), start=sampler.zeros()) / GB
     source = f"{sampler.format_sources('price', 'nat-gb')}; assumes equal traffic per instance"
     monthly_usd = processed_gb * sampler.sample_price("nat-gb")
-    return BillLine("NAT gateways, bytes", float(np.median(processed_gb)), "GB", monthly_usd, source)
+    return BillLine("NAT gateways, bytes", compute_median(processed_gb), "GB", monthly_usd, source)

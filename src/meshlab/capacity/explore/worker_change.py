@@ -24,6 +24,7 @@ from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.hardware.billing import get_price_region
 from meshlab.model.hardware.disks import find_volume_disk
 from meshlab.model.scheduling.redundancy import first_few, list_worker_sites
+from meshlab.simulate.input_samples import compute_median
 
 _MAX_NAMED_UPGRADES = 4
 _ON_UNSIZED_HOST = "capacity on hosts of unknown size: set the hosts' `memory` in the spec"
@@ -217,7 +218,7 @@ def price_changes(
         priced_changes.append(
             replace(
                 change,
-                monthly=float(np.median(new_cost) - np.median(cost)) if is_priced else None,
+                monthly=compute_median(new_cost) - compute_median(cost) if is_priced else None,
                 unpriced=(*left_out, *_list_foreign_prices(topology, variant, sampler)) if is_priced else (),
                 cores=_sum_machines(variant, "cores") - _sum_machines(topology, "cores"),
                 memory=_sum_machines(variant, "memory") - _sum_machines(topology, "memory"),

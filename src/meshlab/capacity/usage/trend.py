@@ -11,12 +11,12 @@ Days are relative to the last sample, so they are zero or negative.
 from dataclasses import replace
 from functools import cache, lru_cache
 from itertools import pairwise, product
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from meshlab.model.inputs import Trend
+from meshlab.simulate.input_samples import compute_median
 
 Values = NDArray[np.float64]
 
@@ -120,7 +120,7 @@ def fit_trend(times: Values, values: Values) -> Trend:
         return Trend(end, 0.0, float(values[0]), pattern="current")
     span = -float(days[0])
     peak_days, peaks = _find_peaks(days, values, window=1.0)
-    if len(peaks) < MIN_PEAKS or span + _median(np.diff(days)) < MIN_DAYS - 0.01:
+    if len(peaks) < MIN_PEAKS or span + compute_median(np.diff(days)) < MIN_DAYS - 0.01:
         return Trend(end, span, float(values[days > -1].max()), pattern="too-short")
     pattern = "steady"
     window = 1.0
@@ -131,7 +131,7 @@ def fit_trend(times: Values, values: Values) -> Trend:
         if -days[drops[-1]] > 1.5 * cycles.max() + 1:  # pruning has stopped
             return fit_trend(times[drops[-1] + 1 :], values[drops[-1] + 1 :])
         pattern = "sawtooth"
-        window = max(1.0, _median(cycles))
+        window = max(1.0, compute_median(cycles))
     if window > 1.05:
         peak_days, peaks, noise = _find_cycle_peaks(days, values, drops)
     elif noise := _estimate_weekly_noise(peak_days, peaks):
@@ -168,13 +168,6 @@ def _fit_peaks(
     )
 
 
-def _median(values: NDArray[Any]) -> float:
-    """Return the median. `np.median` spends ten times as long on an array of a few dozen values."""
-    ordered = values.copy()
-    ordered.sort()
-    return float(ordered[(len(ordered) - 1) // 2] + ordered[len(ordered) // 2]) / 2
-
-
 def smooth_by_median(values: Values) -> Values:
     """Return the median of the five values around each one. The series is mirrored at its ends."""
     return np.sort(values[_list_neighbours(len(values))])[:, 2]
@@ -196,7 +189,7 @@ def _find_peaks(
         return days, values
     ends = np.append(starts[1:], len(days))
     peak_indices = np.lexsort((values, -windows))[ends - 1]
-    keep = ends - starts >= np.floor(min_coverage * _median(ends - starts))
+    keep = ends - starts >= np.floor(min_coverage * compute_median(ends - starts))
     # Keep an incomplete last window if its peak is no lower than that of the last complete one.
     keep[-1] |= values[peak_indices[-1]] >= values[peak_indices[keep][-1]]
     return days[peak_indices[keep]], values[peak_indices[keep]]
@@ -205,14 +198,14 @@ def _find_peaks(
 def _estimate_robust_sigma(values: Values) -> float:
     """Estimate the standard deviation from the median absolute deviation."""
     # 1.4826 is the ratio of the two for a normal distribution.
-    return 1.4826 * _median(np.abs(values - _median(values)))
+    return 1.4826 * compute_median(np.abs(values - compute_median(values)))
 
 
 def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     """Return the index before each drop of a sawtooth: repeated sudden falls with a steady rise between them."""
     no_drops = np.array([], dtype=np.intp)
     change = np.diff(values)
-    is_falling = change < min(_median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
+    is_falling = change < min(compute_median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
     if np.count_nonzero(is_falling) < 2:
         return no_drops
     drop_starts = np.flatnonzero(is_falling & ~np.append(False, is_falling[:-1]))
@@ -236,8 +229,8 @@ def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     # A ramp regains much of a drop, without a single large jump, and is close to linear.
     ramps = [
         end - start >= 2
-        and values[end] - values[start] > 0.4 * _median(drop_sizes)
-        and change[start:end].max() < 0.7 * _median(drop_sizes)
+        and values[end] - values[start] > 0.4 * compute_median(drop_sizes)
+        and change[start:end].max() < 0.7 * compute_median(drop_sizes)
         and np.corrcoef(days[start : end + 1], values[start : end + 1])[0, 1] > 0.8
         for start, end in zip(drop_ends, drop_starts[1:], strict=False)
     ]
@@ -249,17 +242,17 @@ def _find_cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> 
     bounds = list(pairwise([0, *(drops + 1)]))
     peak_indices = np.array([start + values[start:end].argmax() for start, end in bounds])
     # A drop that follows missing samples may hide its cycle's peak.
-    observed = np.diff(days)[drops] < 3 * _median(np.diff(days))
+    observed = np.diff(days)[drops] < 3 * compute_median(np.diff(days))
     if observed.sum() >= 2:
         peak_indices = peak_indices[observed]
-    height = _median(np.array([np.ptp(values[start:end]) for start, end in bounds[1:]]))
+    height = compute_median(np.array([np.ptp(values[start:end]) for start, end in bounds[1:]]))
     return days[peak_indices], values[peak_indices], 0.01 * height
 
 
 def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     """Return the noise around a weekly cycle, or 0 if an F test finds no such cycle."""
     day = np.floor(-peak_days + 1e-9)
-    if len(peak_days) < 14 or _median(np.diff(day)) != -1:
+    if len(peak_days) < 14 or compute_median(np.diff(day)) != -1:
         return 0.0
     trend_residual, weekly_residual = (
         float(np.sum((peaks - projection @ peaks) ** 2))
@@ -286,9 +279,9 @@ def _build_weekly_projections(peak_day_bytes: bytes) -> tuple[Values, Values]:
 
 def _find_spikes(peak_days: Values, peaks: Values, last_value: float) -> Values:
     """Return the heights of transient spikes (Hampel filter), which must not tilt the trend."""
-    level = peaks - _median(np.diff(peaks) / np.diff(peak_days)) * peak_days
+    level = peaks - compute_median(np.diff(peaks) / np.diff(peak_days)) * peak_days
     excess = level - smooth_by_median(level)
-    is_spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * _median(peaks))
+    is_spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * compute_median(peaks))
     is_spike[-2:] &= last_value < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
     return np.where(is_spike, excess, 0.0)
 
@@ -296,9 +289,9 @@ def _find_spikes(peak_days: Values, peaks: Values, last_value: float) -> Values:
 def _remove_steps(peak_days: Values, peaks: Values) -> tuple[Values, int]:
     """Shift the history across one or two lasting jumps, such as a migration. More jumps count as growth."""
     elapsed = np.diff(peak_days)
-    residuals = np.diff(peaks) - _median(np.diff(peaks) / elapsed) * elapsed
+    residuals = np.diff(peaks) - compute_median(np.diff(peaks) / elapsed) * elapsed
     threshold = max(_OUTLIER_SIGMAS * _estimate_robust_sigma(residuals), 0.01 * float(np.abs(peaks).max()))
-    is_jump = np.abs(residuals) > threshold * np.maximum(elapsed / _median(elapsed) / 2, 1.0)
+    is_jump = np.abs(residuals) > threshold * np.maximum(elapsed / compute_median(elapsed) / 2, 1.0)
     if not is_jump.any():
         return peaks, 0
     indices = np.flatnonzero(is_jump)
