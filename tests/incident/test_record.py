@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import math
-import time
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -79,8 +77,6 @@ def test_unhealthy_baseline_restarts_until_timeout(tmp_path, cluster, monkeypatc
     created = []
     monkeypatch.setattr(ObserverConnections, "build_probes", lambda _: created.append(probe) or (probe,))
     monkeypatch.setattr("meshlab.incident.watch.BASELINE_TIMEOUT_S", within_s)
-    fast_clock = SimpleNamespace(monotonic=lambda: 5 * time.monotonic(), time=time.time)
-    monkeypatch.setattr("meshlab.incident.collect.observe.observer.time", fast_clock)
     incident = record_cluster(
         ObserverConnections(cluster),
         tmp_path,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, get_type_hints
@@ -28,9 +27,6 @@ RESOLUTIONS_FILE = "concluded.parquet"
 _ROW_GROUP_SIZE = 50_000
 _MAX_PENDING_ROWS = 1_000
 """Kept small because the garbage collector repeatedly scans rows that are still Python objects."""
-_MAX_CACHED_BYTES = 64 << 10
-_MAX_CACHED_ROWS = 2_000
-"""Rows are limited too, because repetitive logs compress to almost nothing."""
 _ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
 _PROGRESS_FIELDS = frozenset({"block", "slot", "finalized", "sync_phase"})
 _FREE_TEXT_COLUMNS = ("text", "fields")
@@ -289,42 +285,18 @@ def read_batches(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     InputError
         The file is missing or is not a valid store file.
     """
-    with _explain_read_errors(path):
-        is_small = path.stat().st_size <= _MAX_CACHED_BYTES
-        cached = _decode_small_file(path, path.read_bytes()) if is_small else None
-        for batch in _decode_batches(path, path, list(names)) if cached is None else cached:
-            yield _with_defaults(batch, names)
-
-
-@lru_cache(maxsize=4)
-def _decode_small_file(path: Path, content: bytes) -> tuple[pa.RecordBatch, ...] | None:
-    """Return all columns of a store file, or None if it has too many rows to keep.
-
-    One analysis reads each file about twenty times. The content is part of the key, so no result is stale.
-    """
-    import pyarrow as pa
     import pyarrow.parquet as parquet
 
-    source = pa.py_buffer(content)
-    if parquet.read_metadata(source).num_rows > _MAX_CACHED_ROWS:
-        return None
-    return tuple(_decode_batches(path, source, None))
-
-
-def _decode_batches(
-    path: Path, source: Path | pa.Buffer, names: list[str] | None
-) -> Iterator[pa.RecordBatch]:
-    import pyarrow.parquet as parquet
-
-    with _open_checked(path, source) as checked:
+    with _open_checked(path) as checked:
         encoded = [name for name in checked.schema_arrow.names if name not in _FREE_TEXT_COLUMNS]
-        file = parquet.ParquetFile(source, metadata=checked.metadata, read_dictionary=encoded)
-        yield from file.iter_batches(_ROW_GROUP_SIZE, columns=names, use_threads=False)
+        file = parquet.ParquetFile(path, metadata=checked.metadata, read_dictionary=encoded)
+        for batch in file.iter_batches(_ROW_GROUP_SIZE, columns=list(names), use_threads=False):
+            yield _with_defaults(batch, names)
 
 
 def read_columns(path: Path, names: Sequence[str]) -> pa.Table:
     """Read the named columns at once. Raises the same errors as `read_batches`."""
-    with _explain_read_errors(path), _open_checked(path, path) as file:
+    with _open_checked(path) as file:
         return _with_defaults(file.read(columns=list(names)), names)
 
 
@@ -348,25 +320,18 @@ def read_joined_batches(folder: Path, names: Sequence[str]) -> Iterator[pa.Recor
 
 
 @contextmanager
-def _open_checked(path: Path, source: Path | pa.Buffer) -> Iterator[ParquetFile]:
-    """Open a store file of a supported format. `source` is its path or its content."""
-    import pyarrow.parquet as parquet
-
-    with parquet.ParquetFile(source) as file:
-        check_format("evidence", (file.metadata.metadata or {}).get(b"format"), path)
-        yield file
-
-
-@contextmanager
-def _explain_read_errors(path: Path) -> Iterator[None]:
-    """Raise an `InputError` if a store file is missing, or if reading it fails within the block."""
+def _open_checked(path: Path) -> Iterator[ParquetFile]:
+    """Open a store file of a supported format. Read errors within the block become an `InputError`."""
     import pyarrow as pa
+    import pyarrow.parquet as parquet
 
     if not path.exists():
         hint = "create one with meshlab incident ingest PATH…"
         raise InputError.single(path.parent, "is not an incident folder with stored logs", hint)
     try:
-        yield
+        with parquet.ParquetFile(path) as file:
+            check_format("evidence", (file.metadata.metadata or {}).get(b"format"), path)
+            yield file
     except (OSError, KeyError, pa.ArrowException) as error:
         raise InputError.single(
             path, f"cannot be read: {str(error)[:200]}", "read the evidence again: meshlab incident ingest"
