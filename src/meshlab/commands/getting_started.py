@@ -203,7 +203,7 @@ def _summarize_files(names: Sequence[str]) -> str:
     counts = Counter(name.removeprefix(".github/").partition("/")[0] for name in names)
     parts = []
     for name, count in counts.items():
-        noun = "manual page" if name == "docs" else name.removesuffix("s")
+        noun = "manual file" if name == "docs" else name.removesuffix("s")
         parts.append(name if name in names else format_count(count, noun))
     return ", ".join(parts)
 

@@ -12,16 +12,20 @@ from meshlab.base.environment.package_data import bundled_path
 REFERENCE_PATTERN = re.compile(
     r"(?<![\w/.-])(?P<page>docs/(?:[a-z-]+/)?[a-z0-9-]+\.md)(?P<anchor>#[a-z0-9-]+|)"
 )
+_FILE_LINK = re.compile(r"\]\(([\w./-]+\.\w+)[#)]")
 _PACKAGE = Path(__file__).parents[2]
 
 
 def read_manual() -> dict[str, bytes]:
-    """Return each page by its path in a project."""
+    """Return each page, and each image or other file that a page links, by its path in a project."""
     folder = bundled_path("docs")
     if folder is None:
         return {}
     pages = sorted(folder.rglob("*.md"))
-    return {page.relative_to(folder.parent).as_posix(): page.read_bytes() for page in pages}
+    targets = (page.parent / link for page in pages for link in _FILE_LINK.findall(page.read_text("utf-8")))
+    linked = {Path(os.path.normpath(target)) for target in targets}
+    files = [*pages, *sorted(linked.intersection(folder.rglob("*")))]
+    return {file.relative_to(folder.parent).as_posix(): file.read_bytes() for file in files}
 
 
 def find_page(page: str) -> Path | None:
