@@ -66,6 +66,7 @@ accuracy.widget("vault-3-kill-leadership-delay0")
 # ## Measure on this machine
 #
 # This starts three etcd processes on loopback and kills their leader three times. It takes about ten seconds.
+# This cell needs the `emulate` extra. Without it, the error prints the install command.
 
 # %% tags=["varies"]
 await accuracy.measure()
