@@ -49,6 +49,32 @@ def test_numbers_align_right_and_text_left(columns):
     )
 
 
+@pytest.mark.parametrize(
+    "other",
+    [
+        "-",
+        "unknown",
+        "none",
+        "∞",
+        "at least 7,134",
+        "1 min 14 s",
+        "✖ 130 %, uplink",
+        "✖ no replica left",
+        "◆ unknown",
+    ],
+)
+def test_numbers_align_right_beside_a_placeholder(other: str) -> None:
+    lines = text_table(
+        "", ["order", "price of the hardware"], [["a", "9,509"], ["b", other]], 80
+    ).splitlines()
+    assert len(set(map(len, lines))) == 1
+
+
+def test_a_column_of_dashes_aligns_like_the_numbers_that_it_lacks() -> None:
+    lines = text_table("", ["service", "losses survived"], [["solana", "-"]], 80).splitlines()
+    assert len(set(map(len, lines))) == 1
+
+
 def test_empty_column_is_omitted(columns):
     columns(140)
     assert "source" not in text_table("", COLUMNS, ROWS)

@@ -15,9 +15,17 @@ NAME_WIDTH = 24
 """Row names up to this length are never wrapped. Words up to this length are not split if their column fits."""
 COLUMN_GAP = 2
 """Characters between two columns."""
-_NUMBER_PATTERN = r"[-+<>~±≤≥]?\s?\d[\d,]*(?:\.\d+)?(?:e[-+]?\d+)?"
-_QUANTITY_PATTERN = re.compile(rf"{_NUMBER_PATTERN}\*?(?: ?{UNIT_PATTERN}){{0,2}}(?: ±.*| \(.*\))?")
-_NUMERIC_PLACEHOLDERS = frozenset({"", "-", "never", "now", "not seen"})
+_NUMBER_PATTERN = r"(?:(?:at least|at most|about|over|under) )?[-+<>~±≤≥]?\s?\d[\d,]*(?:\.\d+)?(?:e[-+]?\d+)?"
+_SUFFIX_PATTERN = r" \d+ (?:s|min|h|d)| ±.*| \(.*\)|(?<=%), .*"
+_QUANTITY_PATTERN = re.compile(rf"{_NUMBER_PATTERN}\*?(?: ?{UNIT_PATTERN}){{0,2}}(?:{_SUFFIX_PATTERN})?")
+_MARKERS = "✖▲▼◆● "
+"""The symbols that rate a value, and stand before it."""
+_NUMERIC_PLACEHOLDERS = frozenset({"", "-", "∞", "never", "none", "now", "not seen", "unknown"}) | {
+    "none today",
+    "nothing",
+    "no replica left",
+    "below min-ready",
+}
 
 
 def text_table(
@@ -100,9 +108,9 @@ def _wrap(text: str, max_width: int, **options: Any) -> list[str]:
 
 
 def _is_numeric(cells: Sequence[str]) -> bool:
-    """Return whether a column contains only quantities and placeholders."""
-    values = [cell for cell in cells if cell not in _NUMERIC_PLACEHOLDERS]
-    return bool(values) and all(_QUANTITY_PATTERN.fullmatch(cell) for cell in values)
+    """Return whether a column contains only quantities and their placeholders, or only dashes."""
+    values = {cell.lstrip(_MARKERS) for cell in cells} - _NUMERIC_PLACEHOLDERS
+    return all(map(_QUANTITY_PATTERN.fullmatch, values)) if values else "-" in cells
 
 
 def _wrap_cell(text: str, max_width: int) -> list[str]:
