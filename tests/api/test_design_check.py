@@ -162,6 +162,16 @@ def test_the_comment_names_restarts_and_erased_data() -> None:
     assert all(name in result.to_markdown() for name in ("ethereum-0", "ethereum-1", "chains/data-tron-1-0"))
 
 
+@pytest.mark.parametrize("max_words", [200, 20])
+def test_problems_do_not_push_erased_data_out_of_the_comment(monkeypatch, max_words: int) -> None:
+    monkeypatch.setattr("meshlab.api.analysis.check.MAX_COMMENT_WORDS", max_words)
+    fewer = {"replicas": 1, "machines": ["worker-3"], "replica_names": {"worker-3": "tron-0"}}
+    result = meshlab.load("hardened").update("tron", **fewer).check(against="hardened", on="2027-01-01")
+    assert not result.passed
+    for text in (result.to_markdown(), repr(result)):
+        assert "Erases chains/data-tron-1-0 on worker-6." in text
+
+
 def test_a_new_replica_gets_its_sync_time() -> None:
     base = meshlab.load("hardened")
     machines = ["worker-3", "worker-6", "worker-7"]
@@ -188,7 +198,7 @@ def test_a_setting_that_is_not_deployed_is_named() -> None:
 
 def test_a_changed_client_names_the_data_that_is_erased_and_kept() -> None:
     cluster = meshlab.load("hardened").update("ethereum", consensus_image="chainsafe/lodestar:v1.51.0")
-    text = cluster.check(against="hardened").to_markdown(verbose=True)
+    text = cluster.check(against="hardened").to_markdown()
     assert "erases the data of lighthouse, and keeps that of geth" in text
 
 

@@ -44,7 +44,7 @@ from meshlab.provision.modelled.change import predict_change
 from meshlab.provision.modelled.predicted_change import PredictedChange
 from meshlab.provision.plan.data_loss import PARTIAL_CHAIN_DATA
 from meshlab.provision.plan.preview import format_monthly_cost
-from meshlab.provision.run.change_summary import MAX_NAMES, format_effects, format_spec_edits
+from meshlab.provision.run.change_summary import MAX_NAMES, format_effects, format_erasures, format_spec_edits
 from meshlab.provision.run.spec_edits import compare_specs
 from meshlab.provision.unapplied import describe_unapplied_settings, describe_unused_replica_names
 from meshlab.review.blockers import describe_blockers
@@ -105,6 +105,7 @@ class DesignCheck(Result):
             *_iter_effects(self._change, topology),
             *_iter_edit_notices(self._change, base, topology),
         )
+        self._erasures = [*format_erasures(self._change.effects), *(f"{n}." for n in self._change.data_notes)]
         self._unapplied = [] if base is None else _describe_new_unapplied_settings(base, topology)
         self._limits = tuple(self._iter_limits())
 
@@ -167,13 +168,13 @@ class DesignCheck(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """The problems, what applying the change does, and then the limits of the answer."""
+        """The erased data, the problems, what else applying the change does, and then the limits of the answer."""
         notes = self._select_notes(None)
         warnings = [note for note in notes if note not in self._limits]
         return (*as_warnings(warnings), *notes[len(warnings) :])
 
     def _select_notes(self, count: int | None) -> tuple[str, ...]:
-        """Return `count` notes, preferring the first problem of each question, the effects, and then the limits."""
+        """Return `count` notes, preferring erased data, each question's first problem, the effects, then the limits."""
         questions = {text: answer.question for answer in self._answers for text in answer.problems}
         problems = [
             [f"{question}: {text}" for text, question in questions.items() if question == answer.question]
@@ -183,11 +184,14 @@ class DesignCheck(Result):
         # The second problem of every question comes before any third one.
         rounds = zip_longest(*(texts[1:] for texts in problems))
         later_problems = [text for text in chain.from_iterable(rounds) if text]
+        effects = [note for note in self._effects if note not in self._erasures]
         by_priority = [
-            note for note in (*first_problems, *self._effects, *self._limits, *later_problems) if note
+            note
+            for note in (*self._erasures, *first_problems, *effects, *self._limits, *later_problems)
+            if note
         ]
         selected = set(by_priority[:count])
-        in_display_order = (*first_problems, *later_problems, *self._effects, *self._limits)
+        in_display_order = (*self._erasures, *first_problems, *later_problems, *effects, *self._limits)
         return tuple(note for note in in_display_order if note in selected)
 
     def _iter_limits(self) -> Iterator[str]:
@@ -279,7 +283,10 @@ class DesignCheck(Result):
         }
 
     def to_markdown(self, verbose: bool = False) -> str:
-        """Return a pull request comment. It has fewer than 200 words, unless `verbose` asks for every problem."""
+        """Return a pull request comment. It has fewer than 200 words, unless `verbose` asks for every problem.
+
+        Erased data is always named in full, whatever the length.
+        """
         title = self.title if verbose else _limit_words(self.title)
         # Markdown joins these lines again.
         head = textwrap.wrap(
@@ -298,14 +305,15 @@ class DesignCheck(Result):
         def render(count: int) -> str:
             rest = ["", f"`--verbose` shows {len(notes) - count} more."] if count < len(notes) else []
             bullets = (
-                f"- {_escape(note if verbose else _limit_words(note))}" for note in self._select_notes(count)
+                f"- {_escape(note if verbose or note in self._erasures else _limit_words(note))}"
+                for note in self._select_notes(count)
             )
             return "\n".join([*head, "", *bullets, *rest])
 
         if verbose:
             return render(len(notes))
-        longest_first = map(render, range(min(len(notes), SCREEN_LINES), -1, -1))
-        return next(filter(_fits_comment, longest_first))
+        longest_first = map(render, range(min(len(notes), SCREEN_LINES), len(self._erasures), -1))
+        return next(filter(_fits_comment, longest_first), render(len(self._erasures)))
 
 
 class ChangeChecker:
@@ -421,7 +429,6 @@ def _iter_effects(change: PredictedChange, topology: Topology) -> Iterator[str]:
         replicas_by_duration.setdefault(sync.duration, []).append(sync.replica)
     for duration, replicas in replicas_by_duration.items():
         yield f"The sync of {join_truncated(replicas, MAX_NAMES)} takes {duration}."
-    yield from (f"{note}." for note in change.data_notes)
     if change.monthly_cost or change.unpriced:
         yield f"AWS bill: {format_monthly_cost(change.monthly_cost, change.unpriced)}."
 

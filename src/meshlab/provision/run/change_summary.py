@@ -134,6 +134,11 @@ def format_effects(changes: Sequence[Change], *, show_all: bool = False) -> list
     return [*lines, *(f"This erases {change.component}." for change in last_copies)]
 
 
+def format_erasures(changes: Sequence[Change]) -> list[str]:
+    """Return the sentences of `format_effects` that name erased data."""
+    return format_effects([change for change in changes if change.action == "erase"])
+
+
 def _list_affected(changes: Sequence[Change], show_all: bool) -> str:
     """Name what some changes affect. If that is one disk on several machines, the disk is named once."""
     names = list(dict.fromkeys(map(_name_affected, changes)))
