@@ -211,6 +211,7 @@ def test_plan_shows_irreversible_steps_and_verdicts(fake_cloud: FakeCloud) -> No
     short = format_approval_summary(plan, verdicts)
     assert f"{first.title} ({first.id})" in short
     assert f"{second.id}: etcd would lose its quorum" in short
+    assert "quorum guard: 1 step must not run now" in short
 
 
 def test_destroy_summary_warns_of_data_loss(fake_cloud: FakeCloud) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 
 from meshlab.base.messages.sanitize import format_count
 from meshlab.model import Topology
-from meshlab.provision.guard.rule import GuardVerdict, format_ruling
+from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate
@@ -17,7 +17,7 @@ from meshlab.provision.systems.chains.resync import describe_resyncs
 from meshlab.provision.systems.workloads import get_server, is_workloads_plan
 
 RULING_DESCRIPTIONS = {
-    "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
+    "not-founded": "runs before a Raft group such as etcd first starts, so it has no quorum to endanger",
     "safe": "affects a voter, but causes no loss of quorum",
     "declared": "removes voters of a Raft group that this plan destroys",
     "refused": "must not run now: it would endanger a quorum",
@@ -116,8 +116,7 @@ def format_verdicts(verdicts: Mapping[str, GuardVerdict]) -> list[str]:
         verdict.ruling for verdict in verdicts.values() if verdict.ruling in RULING_DESCRIPTIONS
     )
     lines = [
-        f"the quorum guard rates {count} step{'' if count == 1 else 's'} {format_ruling(ruling)}:"
-        f" each {RULING_DESCRIPTIONS[ruling]}"
+        f"quorum guard: {'1 step' if count == 1 else f'each of {count} steps'} {RULING_DESCRIPTIONS[ruling]}"
         for ruling, count in sorted(rulings.items())
     ]
     refused = [verdict for verdict in verdicts.values() if verdict.ruling == "refused"]
