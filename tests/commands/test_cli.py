@@ -323,7 +323,23 @@ def test_explore_prints_recommendation_and_alternatives(meshlab: Callable[..., C
     assert result.returncode == 0
     assert "Keep the current design" in result.stdout
     assert "worse for etcd" in result.stdout
-    assert "Best next step" in result.stdout and "Chosen because" in result.stdout
+    assert (
+        "For comparison only, the best single change" in result.stdout and "Chosen because" in result.stdout
+    )
+
+
+def test_explore_prints_the_call_that_saves_its_recommendation(
+    meshlab: Callable[..., CliResult], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from meshlab import load
+
+    monkeypatch.chdir(tmp_path)
+    load("hardened").update("ethereum", requests_per_second=5200, max_requests_per_second=4000).save("a.yaml")
+    text = meshlab("explore", "a.yaml").stdout
+    assert text.startswith("Build ") and "draws" not in text and not re.search(r"\d%", text)
+    [call] = [line.strip() for line in text.splitlines() if "import meshlab" in line]
+    exec(call, {})
+    assert load("design.yaml").topology.workload("ethereum").replicas == 3
 
 
 def test_explore_and_report_run_the_same_search(

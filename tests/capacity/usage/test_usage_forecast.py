@@ -125,7 +125,7 @@ def test_a_short_history_is_not_extrapolated():
     result = analyse_capacity(usage=make_frame({"etcd (GB)": 2 + 0.01 * DAYS}).tail(48))
     assert result.usage()["pattern"].tolist() == ["too-short"]
     assert not days_left(result)
-    assert any("93%" in note for note in result.notes)
+    assert any("93 %" in note for note in result.notes)
 
 
 def test_resize_keeps_measurements_but_replaces_limit():

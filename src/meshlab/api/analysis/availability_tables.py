@@ -70,7 +70,7 @@ def format_main_cause(service: ServiceAvailability) -> str:
     cause = service.main_cause
     if not cause.events:
         return "a missed fork" if service.upgraded else "the design (never available)"
-    return f"{' + '.join(cause.events)} ({min(1.0, cause.probability / service.unavailability):.0%})"
+    return f"{' + '.join(cause.events)} ({100 * min(1.0, cause.probability / service.unavailability):.0f} %)"
 
 
 def format_single_points(service: ServiceAvailability) -> str:

@@ -263,7 +263,7 @@ class Capacity(Result):
             for group in self._topology.raft_groups
         }
         quota_warnings = [
-            f"{name} is at {share:.0%} of its quota"
+            f"{name} is at {100 * share:.0f} % of its quota"
             for name, share in quota_usage.items()
             if share > NEARLY_FULL_FRACTION
         ]

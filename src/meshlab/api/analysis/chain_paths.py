@@ -257,7 +257,7 @@ class ChainLatency(_ChainPaths):
         return (
             f"The longest wait is {format_latency(total_s)} on average, "
             f"for {self._name_chains(chains)} from {slowest.users}. "
-            f"{slowest.mean_s[stage] / total_s:.0%} of it is {_STAGES[stage]}"
+            f"{100 * slowest.mean_s[stage] / total_s:.0f} % of it is {_STAGES[stage]}"
         )
 
     @property

@@ -55,7 +55,7 @@ class DesignSearch(Result):
     next_step
         The name of the best change of one step; None if none helps. `steps` has its price.
     win_share
-        The share of the draws of the uncertain inputs in which no similar design is over 5 % better than the
+        The share of the simulated cases in which no similar design is over 5 % better than the
         recommended one; None without a recommendation.
     measurement
         The request limit, recovery time or repair time on which that, or the gain over the current design, depends

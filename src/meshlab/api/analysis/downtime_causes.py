@@ -32,7 +32,7 @@ _PARTS = {
     "software_unavailability": "faults of chain clients (`software-faults`), which only a second client lowers",
     "recovery_unavailability": "restart, catch-up and resync, with a snapshot restored at once if that is faster",
     "restart_unavailability": "planned restarts, which take one replica at a time, even while another has failed",
-    "overload_unavailability": f"overloads that fail at least {DOWN_SHARE:.0%} of the requests",
+    "overload_unavailability": f"overloads that fail at least {100 * DOWN_SHARE:.0f} % of the requests",
     "bad_change_unavailability": "your own bad changes (`bad-changes`)",
     "dns_unavailability": "DNS or the global load balancer (`dns-outages`)",
     "provider_unavailability": "all sites of a provider (`provider-outages`)",

@@ -107,7 +107,8 @@ class Rightsizing(Table):
                 names_by_note.setdefault(note, []).append(advice.current.name)
         yield from (f"{note}: {format_name_list(names, 4)}." for note, names in names_by_note.items())
         if self._changed:
-            yield f"CPU is each container's highest 95th percentile, and memory its peak plus {MEMORY_MARGIN:.0%}."
+            margin = f"{100 * MEMORY_MARGIN:.0f} %"
+            yield f"CPU is each container's highest 95th percentile, and memory its peak plus {margin}."
         if self.patches() and (unchecked := _list_unchecked(self.fixed)):
             yield f"The spec has no {', '.join(unchecked)}. If the cluster has some, import them before you patch."
 

@@ -164,7 +164,10 @@ class SearchWording:
         if search.steps and (step := search.steps[0]).changes != design.changes:
             gains = DesignSampler(search.scorer, self._measurer.seed).find_gains(step, search.today)
             comparison = self._compare(step, float(gains.mean()))
-            yield f"Best next step ({self._format_price(step)}): {'; '.join(step.changes)}. Result: {comparison}."
+            yield (
+                f"For comparison only, the best single change for its price ({self._format_price(step)}): "
+                f"{'; '.join(step.changes)}. Result: {comparison}."
+            )
         if search.certainty:
             yield from self._iter_certainty(search.certainty)
         if search.recommended:
@@ -173,17 +176,17 @@ class SearchWording:
     def _iter_certainty(self, certainty: Certainty) -> Iterator[str]:
         is_unsettled = certainty.wins < SETTLED
         is_gain_unclear = claims_gain(self._featured, self._search.today) and certainty.gains < SETTLED
-        draws = "of the draws of the failure rates, repair times and request limits"
-        text = f"It wins in {certainty.wins:.0%} {draws}"
+        cases = "of the simulated cases, which vary the failure rates, repair times and request limits"
+        text = f"It wins in {100 * certainty.wins:.0f} % {cases}"
         if not (is_unsettled or is_gain_unclear):
             yield f"{text}."
             return
         if not is_unsettled:
-            text += f", but fails clearly fewer requests than today in only {certainty.gains:.0%}"
+            text += f". But it fails clearly fewer requests than today in only {100 * certainty.gains:.0f} %"
         if certainty.measurement:
             yield WarningNote(
-                f"{text}: {certainty.wins_if_low:.0%} if {certainty.measurement} is low, "
-                f"and {certainty.wins_if_high:.0%} if it is high. {certainty.advice}."
+                f"{text}: {100 * certainty.wins_if_low:.0f} % if {certainty.measurement} is low, "
+                f"and {100 * certainty.wins_if_high:.0f} % if it is high. {certainty.advice}."
             )
         else:
             yield WarningNote(f"{text}. No load test, timed sync or repair time would settle that.")
@@ -363,7 +366,7 @@ class SearchWording:
             yield WarningNote(f"The search for {names} reached its limit, so a better design may exist.")
         yield (
             f"{format_count(search.layout_count, 'layout')} were tried. `frontier()` omits a design "
-            f"if a cheaper one is within {search.tolerance:.0%} of it."
+            f"if a cheaper one is within {100 * search.tolerance:.0f} % of it."
         )
         yield "N+1 here covers the chains' requests. `compare` and `size_workers` also check CPU, memory and storage."
         yield "The figures are for today's demand. A design's `size_workers()` dates the orders for its growth."

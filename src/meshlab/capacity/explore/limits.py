@@ -169,7 +169,7 @@ def check_horizon(
     if months >= limits.horizon or _is_generic_limit(topology, time_left, limits, day):
         return
     reason = (
-        f"{time_left.resource} has a {1 - CONFIDENCE:.0%} chance of running out within {months:.1f} months, "
+        f"{time_left.resource} has a {100 * (1 - CONFIDENCE):.0f} % chance of running out within {months:.1f} months, "
         f"before the {limits.horizon:.4g}-month horizon"
     )
     if suggestion := suggest_dimension(topology, time_left, limits):

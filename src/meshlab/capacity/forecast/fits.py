@@ -156,7 +156,7 @@ def _check_replica_space(space: ReplicaSpace) -> Fit:
     advice = []
     if space.needed > space.available * space.profile.usable_share:
         advice.append(
-            f"{demand}, more than the `usable-share` of {space.profile.usable_share:.0%} of {supply}"
+            f"{demand}, more than the `usable-share` of {100 * space.profile.usable_share:.0f} % of {supply}"
         )
     if space.missing_replicas:
         advice.append(f"volumes stay degraded: each replica needs its own node, and there are {space.nodes}")

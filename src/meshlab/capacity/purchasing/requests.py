@@ -165,7 +165,7 @@ class _Proposal:
         workload = self._workload
         changed = [resource for resource in RESOURCES if self._requests[resource]]
         if changed and all(map(self._is_minor_change, changed)):
-            self._left_alone.append(f"within {_MIN_CHANGE:.0%} of the recommendation")
+            self._left_alone.append(f"within {100 * _MIN_CHANGE:.0f} % of the recommendation")
             changed = []
         attempts = [changed, ["memory"], ["cores"]] if len(changed) > 1 else [[r] for r in changed]
         for resources in attempts:

@@ -117,9 +117,9 @@ def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
     nearly_full = [(share, row) for share, row in shares if share > NEARLY_FULL_FRACTION]
     for share, row in nearly_full[:_LISTED_WARNINGS]:
         verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
-        yield f"{row.label} {verb} at {share:.0%} of its limit"
+        yield f"{row.label} {verb} at {100 * share:.0f} % of its limit"
     if other_labels := [row.label for _, row in nearly_full[_LISTED_WARNINGS:]]:
-        yield f"also above {NEARLY_FULL_FRACTION:.0%} of their limit: {first_few(other_labels)}"
+        yield f"also above {100 * NEARLY_FULL_FRACTION:.0f} % of their limit: {first_few(other_labels)}"
     exceeded_requests = [
         row.label
         for row in rows

@@ -4,6 +4,7 @@ A cluster has "N+1" capacity while its workloads still fit after the loss of any
 """
 
 import time
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -13,18 +14,23 @@ from meshlab.commands.options import Json, Seed, Spec, Verbose
 from meshlab.commands.output import load_topology, print_json, print_text
 from meshlab.commands.screen import format_result
 
+_HORIZON = "24mo"
+_SAMPLES = 20_000
+
 
 def explore(
     spec: Spec,
     vary: search.Vary = None,
-    horizon: search.Horizon = "24mo",
+    horizon: search.Horizon = _HORIZON,
     budget: search.Budget = None,
     least: search.MinAvailability = None,
     most: search.MaxLatency = None,
     load: search.Load = 0,
     service: search.Service = "",
     on: search.ReferenceDate = None,
-    samples: Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples per design")] = 20_000,
+    samples: Annotated[
+        int, typer.Option(min=100, help="number of Monte Carlo samples per design")
+    ] = _SAMPLES,
     seed: Seed = 0,
     as_json: Json = False,
     prices: inputs.Prices = None,
@@ -74,4 +80,16 @@ def explore(
     if as_json:
         print_json({**comparison.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start})
     else:
-        print_text(format_result(comparison, verbose=verbose))
+        tables = (prices, growth, requirements, usage, prometheus)
+        has_options = any((vary, least, most, load, service, on, seed, budget is not None, *tables))
+        has_options |= (horizon, samples) != (_HORIZON, _SAMPLES)
+        is_change = comparison.recommended not in (None, comparison.exploration.today.name)
+        closing = [_describe_saving(spec, str(comparison.recommended), has_options)] if is_change else []
+        print_text(format_result(comparison, verbose=verbose, closing=closing))
+
+
+def _describe_saving(spec: Path, design: str, has_options: bool) -> str:
+    """Return the Python call that writes a design's spec. Its name holds only for the same search."""
+    arguments, hint = ("...", ", with your options in place of the dots") if has_options else ("", "")
+    call = f"meshlab.load({str(spec)!r}).explore({arguments}).design({design!r}).save('design.yaml')"
+    return f"Next step: save its spec in Python{hint}:\n  import meshlab; {call}"

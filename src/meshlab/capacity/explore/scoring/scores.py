@@ -296,7 +296,7 @@ class Scorer:
         for name, minimum in self.min_success.items():
             if name in design.chains:
                 failed = design.chains[name].year.failed_fraction
-                reason = f"{1 - failed:.4%} of the requests to {name} succeed"
+                reason = f"{100 * (1 - failed):.4f} % of the requests to {name} succeed"
             else:
                 failed = design.downtimes[name]
                 minutes, allowed = (MINUTES_PER_YEAR * share for share in (failed, 1 - minimum))

@@ -259,7 +259,7 @@ def _iter_measurement_note(today: EvaluatedDesign, chosen: EvaluatedDesign) -> I
     gains = _sample_failed(chosen, inputs) * (1 + MATERIAL) < _sample_failed(today, inputs)
     if (share := float(gains.mean())) >= SETTLED:
         return
-    text = f"Clearly fewer requests fail in only {share:.0%} of the draws of the uncertain inputs"
+    text = f"Clearly fewer requests fail in only {100 * share:.0f} % of the cases simulated for the uncertain inputs"
     certainty = add_measurement(Certainty(wins=1.0, gains=share, rival_count=0), gains, inputs.measurable)
     if certainty.measurement:
         text += f", which depends most on {certainty.measurement}. {certainty.advice}"
