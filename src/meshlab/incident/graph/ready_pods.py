@@ -35,12 +35,11 @@ from meshlab.incident.graph.repeats import (
     MAX_PAUSE_S,
     fills_tail,
     find_failed_requests,
-    find_status,
     is_repeating,
     is_sustained,
     select_last_period,
 )
-from meshlab.incident.parse.parsers.fallback import describes_failure
+from meshlab.incident.parse.parsers.fallback import describes_failure, find_status
 from meshlab.incident.parse.patterns import lazy_regex
 
 MAX_DURATION_S = 7200.0

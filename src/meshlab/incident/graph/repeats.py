@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.graph.logs import LogIndex, Message, ProgramLog
-from meshlab.incident.parse.patterns import lazy_regex
+from meshlab.incident.parse.parsers.fallback import REQUEST_PATTERN, find_status
 
 MIN_ONGOING_LINES, MIN_ONGOING_S = 5, 20.0
 """Clients that start before their servers log connection errors for less long than this."""
@@ -15,15 +15,6 @@ FLOOD_LINES = 400
 """A message that spans this many lines can have pushed its own beginning out of a log's tail."""
 MAX_REQUESTS = 500
 MIN_FAILED_SHARE = 0.2
-
-_REQUEST_PATTERN = lazy_regex(
-    r"\b(GET|POST|PUT|PATCH|DELETE|HEAD)\b(?:[^/]{1,80}(?://[^/\s]*)?(/[a-zA-Z_-]*))?"
-)
-_STATUS_PATTERN = lazy_regex(
-    r'(?:HTTP/[\d.]+\\?"? (?:- )?|(?:[sS]tatus|_code|Code)"?[=: ] ?"?|(?:/[+-]?\d+){4} '
-    r"|\b[A-Z]{3,6} (?:https?:)?/\S* (?:-> |HTTP )?)([1-5]\d\d)(?![\w.]| ms)"
-)
-"""The status in the Common Log Format, in a field, after HAProxy's timers, or after the path."""
 
 
 def is_repeating(logs: LogIndex, log: ProgramLog, message: Message, captured_at: float) -> bool:
@@ -57,18 +48,6 @@ def select_last_period(message: Message) -> Message:
     while start and times[start] - times[start - 1] <= MAX_PAUSE_S:
         start -= 1
     return Message(message.template, message.lines[start:], times[start:])
-
-
-def find_status(text: str) -> int:
-    """Return the HTTP status in a line of an access log, or 0.
-
-    Examples
-    --------
-    >>> find_status('"GET /cart HTTP/1.1" 502 157'), find_status("GET /cart took 502 ms")
-    (502, 0)
-    """
-    status = _STATUS_PATTERN.search(text) if _REQUEST_PATTERN.search(text) else None
-    return int(status[1]) if status else 0
 
 
 def find_failed_requests(logs: LogIndex, log: ProgramLog) -> Iterator[Message]:
@@ -106,7 +85,7 @@ def _read_requests(logs: LogIndex, log: ProgramLog) -> dict[object, list[tuple[i
     routes: dict[object, list[tuple[int, Message]]] = defaultdict(list)
     for line in lines:
         text = texts.get(line.place, "")
-        request = _REQUEST_PATTERN.search(text)
+        request = REQUEST_PATTERN.search(text)
         if request and "kube-probe/" not in text and request[2] != "/metrics":
             routes[request.groups()].append((find_status(text), line))
     return routes

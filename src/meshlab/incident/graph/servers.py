@@ -19,7 +19,7 @@ from meshlab.incident.graph.interface import ERRORS, Failure, Line, explain
 from meshlab.incident.graph.logs import ERROR_LEVELS, quote_messages
 from meshlab.incident.graph.objects import ONSET_S, SETTLE_S, guess_workload_name
 from meshlab.incident.graph.ready_pods import find_prelude
-from meshlab.incident.graph.repeats import find_status
+from meshlab.incident.parse.parsers.fallback import find_status
 
 MIN_SHARED_WORDS = 3
 

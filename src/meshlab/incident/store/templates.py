@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.parse.located import OBJECT, SECTION
 from meshlab.incident.parse.names import infer_program
-from meshlab.incident.parse.parsers.fallback import guess_level
+from meshlab.incident.parse.parsers.fallback import find_status, guess_level
 from meshlab.incident.store.events import SourceFiles, reparse
 from meshlab.incident.store.lines import SEVERITY_RANKS, shorten
 from meshlab.incident.store.store import (
@@ -58,7 +58,7 @@ class LogTemplate:
     text, example
         The message with ``<*>`` for its variable parts, and the first message itself.
     level
-        As logged, or else guessed from the words.
+        As logged, or else guessed from the words. Lines that all have a 5xx status are warnings.
     component
         The node that wrote the lines if it is known, or else what they are about.
     times, lines
@@ -106,6 +106,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
     groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
     first_times: dict[str, dict[int, float]] = defaultdict(dict)
     cache: dict[bytes, str] = {}
+    failing: set[tuple[str, ...]] = set()
     with SourceFiles(folder) as sources:
         for (
             file,
@@ -134,6 +135,10 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             if (group := groups.get(key)) is None:
                 text = text or (reparse(reader, data, line).text if reader else "")
                 group = groups[key] = shorten(text, MAX_TEXT_LENGTH), array("d"), array("q")
+                if not level and find_status(text) >= 500:
+                    failing.add(key)
+            elif key in failing and find_status(data.decode(errors="replace")) < 500:
+                failing.remove(key)  # The status is masked, so a template can also have successes.
             group[1].append(time)
             group[2].append(line)
             if duration_s and form == OBJECT:
@@ -142,7 +147,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
         LogTemplate(
             hashlib.sha256(masked.encode()).hexdigest()[:12],
             masked,
-            level or guess_level(example) or "info",
+            level or guess_level(example) or ("warning" if key in failing else "info"),
             program or infer_program(file),
             file,
             node,
@@ -152,7 +157,8 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             example,
             first_times[file],
         )
-        for (masked, level, program, file, node, kind), (example, times, lines) in groups.items()
+        for key, (example, times, lines) in groups.items()
+        for masked, level, program, file, node, kind in (key,)
     ]
 
 

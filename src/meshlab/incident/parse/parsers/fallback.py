@@ -4,6 +4,7 @@ import re
 
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER, normalize_level
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_iso_timestamp
 
 MAX_TEXT_LENGTH = 8_000
@@ -35,6 +36,14 @@ _ERROR_WORD_PATTERN = re.compile(
     r"|corrupt(?:ed|ion)?|segfault|exception|x509|deadline exceeded|i/o timeout|too many open)"
     r'(?![\w/-]|"?[=:] ?(?:0\b|""|null|<nil>|false))'
 )
+REQUEST_PATTERN = lazy_regex(
+    r"\b(GET|POST|PUT|PATCH|DELETE|HEAD)\b(?:[^/]{1,80}(?://[^/\s]*)?(/[a-zA-Z_-]*))?"
+)
+_STATUS_PATTERN = lazy_regex(
+    r'(?:HTTP/[\d.]+\\?"? (?:- )?|(?:[sS]tatus|_code|Code)"?[=: ] ?"?|(?:/[+-]?\d+){4} '
+    r"|\b[A-Z]{3,6} (?:https?:)?/\S* (?:-> |HTTP )?)([1-5]\d\d)(?![\w.]| ms)"
+)
+"""The status in the Common Log Format, in a field, after HAProxy's timers, or after the path."""
 _COLUMN_NAME = r'"?[A-Za-z@_][\w@./%()-]*+(?: [A-Za-z(][\w./%()-]*+){0,3}"?'
 _TABLE_HEADER_PATTERN = re.compile(
     r'"?(?i:@?time(?:stamp)?|date)"?[,;\t](?!.*\d\d:\d\d).+'  # An export, whose series can have any name.
@@ -85,6 +94,18 @@ def extract_message(text: str) -> str:
 def describes_failure(text: str) -> bool:
     """Return whether a line has a word such as "failed" or "refused", whatever its level."""
     return bool(_ERROR_WORD_PATTERN.search(text.lower()))
+
+
+def find_status(text: str) -> int:
+    """Return the HTTP status in a line of an access log, or 0.
+
+    Examples
+    --------
+    >>> find_status('"GET /cart HTTP/1.1" 502 157'), find_status("GET /cart took 502 ms")
+    (502, 0)
+    """
+    status = _STATUS_PATTERN.search(text) if REQUEST_PATTERN.search(text) else None
+    return int(status[1]) if status else 0
 
 
 def is_table_header(text: str) -> bool:
