@@ -32,7 +32,10 @@ HEADER_FILE = "incident.json"
 INTERRUPTED_NOTE = "logs and events: the recording was cut short before they were collected"
 _OMITTED_URL = "https://omitted.invalid/archive.tgz"
 
-_FOLDER_HINT = "is this an incident's folder? `meshlab observe` writes one"
+_FOLDER_HINT = (
+    "is this an incident's folder? `meshlab incident ingest LOGS -o FOLDER` makes one from logs, and"
+    " `meshlab observe` from a running cluster; `meshlab triage LOGS` diagnoses logs directly"
+)
 
 
 @dataclass(frozen=True)

@@ -93,7 +93,9 @@ def explain(
                     incident._build_report(added), report, links=stored.folder == folder
                 )
             write_document(files, overwrite=overwrite)
-            print_notice(f"wrote {report} and {report.with_suffix('.md')}")
+            print_notice(
+                f"wrote {' and '.join(map(str, dict.fromkeys((report, report.with_suffix('.md')))))}"
+            )
         extra_keys = {}
         if as_json:
             impacts = {impact.service: impact.to_dict() for impact in assess_impact(stored, summary).services}
