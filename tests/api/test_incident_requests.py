@@ -267,7 +267,7 @@ def price(cluster, faults, designs=None):
 def test_recommended_change_saves_what_it_promises(cluster):
     busy = cluster.update("ethereum", requests_per_second=200)
     changes = price(busy, [{"at": "09:10", "fail": "worker-2"}])
-    saved = changes.to_frame().loc[(changes.recommended[0], "ethereum"), "failed_requests_saved"]
+    saved = changes.to_frame().loc[(changes.recommended[0], "ethereum"), "traffic_saved_s"] * 200
     before, after = (
         design.simulate(fail="worker-2", at="10m", horizon="2h")
         .to_frame()
@@ -289,7 +289,7 @@ def test_pod_or_machine_gives_the_same_advice(cluster):
 def test_added_replica_fails_only_with_a_shared_cause(cluster, first, shared, is_saved):
     faults = [{"at": "09:05", "fail": first}, {"at": "09:40", "fail": "ethereum-1-0", "for": "50m"}]
     changes = price(cluster, [fault | shared for fault in faults], {"third": add_replica(cluster)})
-    saved = changes.to_frame().loc[("third", "ethereum"), "failed_requests_saved"]
+    saved = changes.to_frame().loc[("third", "ethereum"), "traffic_saved_s"] * 100
     assert (saved > 50 * 60 * 100, changes.recommended) == (is_saved, ["third"] * is_saved)
 
 

@@ -339,8 +339,8 @@ class Incident(AnalysedIncident):
         """Return the failed requests and the downtime that other designs or an alert would have saved.
 
         The index is ``change`` and ``service``. A chain has the medians ``failed_requests_without``,
-        ``failed_requests_with`` and ``failed_requests_saved``, which need a known rate; ``traffic_saved_s`` is
-        the saving in seconds of its traffic. ``without_s`` and ``with_s`` are median downtimes, and ``saved_p05_s``,
+        ``failed_requests_with`` and ``failed_requests_saved``, which need a count in the evidence; ``traffic_saved_s``
+        is the saving in seconds of its traffic. ``without_s`` and ``with_s`` are median downtimes, and ``saved_p05_s``,
         ``saved_p50_s`` and ``saved_p95_s`` quantiles of their difference. ``usd_per_month`` is the cost of the changed
         design, and ``extra_usd_per_month`` its difference from today's. The result's ``apply`` makes a change.
         A replay that does not match prices nothing.

@@ -18,7 +18,7 @@ from meshlab.incident.impact.assessment import IncidentImpact
 from meshlab.incident.impact.service import Impact
 from meshlab.incident.impact.spans import Source
 from meshlab.incident.report.formatting import BUDGET
-from meshlab.incident.report.headline import describe_impact
+from meshlab.incident.report.headline import describe_impact, is_impact_unknown
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import Topology
 
@@ -64,9 +64,10 @@ def _make_title(impacts: Sequence[Impact]) -> str:
     """Say what users saw. Services whose state is unknown are not claimed to have served."""
     if outcome := describe_impact(impacts):
         return outcome
+    title = "The impact is unknown" if is_impact_unknown(impacts) else "The evidence shows no outage"
     if degraded := [impact.service for impact in impacts if impact.verdict == "degraded"]:
-        return f"The evidence shows no outage. Degraded: {format_name_list(degraded)}"
-    return "The evidence shows no outage" if any(one.is_known for one in impacts) else "The impact is unknown"
+        return f"{title}. Degraded: {format_name_list(degraded)}"
+    return title
 
 
 def tabulate_outages(

@@ -320,6 +320,8 @@ class Impact:
             yield from self._describe_failures()
         elif self.has_untimed_failures:
             yield "failed requests for an unknown time"
+        elif self.has_only_followed and self.degraded_s:
+            yield f"followed new blocks, but with fewer replicas for {format_lower_bound(self.degraded_s)}"
         elif self.has_served:
             yield f"{served}, {degraded}" if self.verdict == "degraded" else served
         elif self.degraded_s or (self.symptoms and not self.client_failures):

@@ -60,7 +60,8 @@ class RequestSaving(NamedTuple):
     """The failed requests of a chain without and with a change, and their difference, in seconds of its traffic.
 
     `per_second` turns them into requests; it is 0 if the rate is unknown. `is_failover` means that requests failed
-    only until a lost replica was noticed. `shares` divides those seconds as the evidence does.
+    only until a lost replica was noticed. `shares` divides those seconds as the evidence does. `is_counted` means
+    that the evidence has the number of failed requests. Without it, nothing bounds the number that a change saves.
     """
 
     was: float
@@ -69,10 +70,11 @@ class RequestSaving(NamedTuple):
     per_second: float
     is_failover: bool = False
     shares: Unserved = Unserved(failed=1.0)
+    is_counted: bool = False
 
     def to_requests(self, seconds: float) -> float:
-        """Return the failed requests in some seconds; NaN if there are some, but the rate is unknown."""
-        return seconds and seconds * (self.per_second or math.nan) * self.shares.failed
+        """Return the failed requests in some seconds; NaN if there are some, but their number is unknown."""
+        return seconds and seconds * (self.per_second if self.is_counted else math.nan) * self.shares.failed
 
     def to_unserved(self, seconds: float) -> Unserved:
         """Return the requests in some seconds, by what became of them."""
@@ -366,7 +368,7 @@ def _compare_requests(
     share = was_s / predicted_s if predicted_s else 1.0
     savings = _subtract(today.failed_seconds, [scale * seconds for seconds in changed.failed_seconds])
     low, mid, high = (share * min(saved_s, predicted_s) if saved_s > 0 else saved_s for saved_s in savings)
-    saving = RequestSaving(was_s, was_s - mid, (low, mid, high), rate)
+    saving = RequestSaving(was_s, was_s - mid, (low, mid, high), rate, is_counted=bool(rate and unserved))
     if unserved and unserved.total:
         return saving._replace(shares=Unserved(*(count / unserved.total for count in unserved)))
     return saving

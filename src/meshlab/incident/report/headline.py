@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.detect.bursts import group_by
@@ -40,6 +40,13 @@ def describe_impact(impacts: Iterable[Impact]) -> str:
     if others := [name for names in groups[MAX_CLAUSES:] for name in names]:
         clauses.append(f"{summarize_names(others, MAX_NAMES)} also failed")
     return ", and ".join(filter(None, (", ".join(clauses[:-1]), *clauses[-1:])))
+
+
+def is_impact_unknown(impacts: Sequence[Impact], affected: Collection[str] = ()) -> bool:
+    """Return whether nothing is known, or nothing shows that a degraded or `affected` service kept answering."""
+    doubtful = (one for one in impacts if one.verdict == "degraded" or one.service in affected)
+    is_unproven = any(one.has_only_followed or not one.has_served for one in doubtful)
+    return is_unproven or not any(one.is_known for one in impacts)
 
 
 def _describe_group(effects: Mapping[str, Sequence[_Effect]]) -> str:

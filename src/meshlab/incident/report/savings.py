@@ -115,11 +115,7 @@ def _describe_losses(effects: Sequence[Counterfactual]) -> str:
     """Return the size of some effects in words. The requests to several chains are added up."""
     counts = {one.service: one.requests.to_requests(abs(one.gain_s)) for one in effects if one.requests}
     counts = {service: count for service, count in counts.items() if math.isfinite(count)}
-    phrases = [
-        f"{format_duration(abs(one.gain_s))} of {one.service} {'failures' if one.requests else 'downtime'}"
-        for one in effects
-        if one.service not in counts
-    ]
+    phrases = [_describe_uncounted(one) for one in effects if one.service not in counts]
     if counts:
         others = _describe_other_savings(effects)
         if any(counts.values()) or not others:
@@ -128,6 +124,14 @@ def _describe_losses(effects: Sequence[Counterfactual]) -> str:
             )
         phrases += others
     return join_names(phrases)
+
+
+def _describe_uncounted(effect: Counterfactual) -> str:
+    """Return an effect as a time. A chain's time rests on the spec's load, which no count of requests has checked."""
+    duration = format_duration(abs(effect.gain_s))
+    if effect.requests and effect.requests.per_second:
+        return f"an unknown number of requests to {effect.service} ({duration} of simulated failures)"
+    return f"{duration} of {effect.service} {'failures' if effect.requests else 'downtime'}"
 
 
 def _describe_other_savings(effects: Sequence[Counterfactual]) -> list[str]:
@@ -160,7 +164,7 @@ def _format_downtimes(result: Counterfactual) -> tuple[str, str, str]:
 def _format_saved_requests(result: Counterfactual) -> str:
     if result.requests is None:
         return ""
-    if result.requests.per_second:
+    if result.requests.is_counted:
         failed = format_requests(result.requests.to_requests(result.gain_s))
         sign = "-" if result.gain_s < 0 else ""
         return ", and ".join([failed, *(sign + text for text in _describe_other_savings([result]))])

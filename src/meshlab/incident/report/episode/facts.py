@@ -52,7 +52,7 @@ from meshlab.incident.report.from_logs.summary import (
     seconds,
 )
 from meshlab.incident.report.from_logs.timeline_rows import build_timeline_rows
-from meshlab.incident.report.headline import describe_impact
+from meshlab.incident.report.headline import describe_impact, is_impact_unknown
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.team_clock import TeamClock
 from meshlab.incident.store.events import format_rfc3339
@@ -68,6 +68,10 @@ SAME_START_S = 30.0
 EXCESS_TRAFFIC_FACTOR = 1.1
 MAX_HEADLINE_CAUSE = 140
 """A cause with more characters is left to its own section."""
+EXPORT_NOTE = (
+    "To count the failed requests, add your proxy's metrics to the evidence: for HAProxy, export"
+    " haproxy_backend_http_responses_total with all status codes from Grafana or Prometheus."
+)
 _DETERMINER_PATTERN = re.compile(r"(?:The|An?|Both|All|One|Two|Three|Our|No|Some|Every|Each) ")
 
 
@@ -211,9 +215,12 @@ def _describe_no_outage(summary: Summary, impacts: Sequence[Impact]) -> str:
         return "The impact was not measured"
     if impacts and all(impact.verdict == "served" for impact in impacts):
         return "All services were available throughout"
-    if replicas := list(dict.fromkeys(outage.states[0].replica for outage in list_outages(summary))):
-        return f"{summarize_names(replicas, MAX_OBJECTS)} stopped following the chain, but no outage was observed"
-    return "No outage was observed"
+    workloads = {outage.states[0].replica: outage.states[0].workload for outage in list_outages(summary)}
+    is_unknown = is_impact_unknown(impacts, workloads.values())
+    if workloads:
+        outcome = "and the impact on users is unknown" if is_unknown else "but no outage was observed"
+        return f"{summarize_names(list(workloads), MAX_OBJECTS)} stopped following the chain, {outcome}"
+    return "The impact is unknown" if is_unknown else "No outage was observed"
 
 
 def _describe_reason(summary: Summary, faults: Sequence[Fault]) -> str:
@@ -286,6 +293,10 @@ def _describe_impact(
         basis = f" (from {impact.basis})" if impact.basis not in ("", "logs") else ""
         yield Statement(f"{impact.service}: {impact.text}{share}{scope}{basis}.", impact.proof[:1])
         yield from _describe_excess_traffic(impact, incident.topology)
+    chains = {workload.name for workload in incident.topology.workloads if workload.is_blockchain}
+    uncounted = (one for one in known if one.requests is None and one.failed_requests is None)
+    if not is_written and any(one.service in chains and one.service not in served for one in uncounted):
+        yield Statement(EXPORT_NOTE)
     if served:
         yield Statement(f"Served throughout: {join_names(served)}.")
     down = {impact.service for impact in impacts if impact.periods}

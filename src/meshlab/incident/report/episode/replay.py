@@ -192,7 +192,7 @@ class CauseSimulation:
 
 def _count_saved_requests(result: counterfactuals.Counterfactual) -> float | None:
     return (
-        result.requests.to_requests(result.gain_s) if result.requests and result.requests.per_second else None
+        result.requests.to_requests(result.gain_s) if result.requests and result.requests.is_counted else None
     )
 
 
