@@ -150,7 +150,7 @@ def test_procedures_end_in_a_cluster_that_can_be_restored(laptop: Laptop):
     laptop.run(["bao", "token", "revoke", "-mode=path", "auth/userpass/login/alice"])
     laptop.log_in()
     until(lambda: not laptop.accepts(stolen))
-    name = laptop.run(snapshot)["copy"]
+    name = laptop.run(snapshot).name
     export, own_restore = read_example("exported.snap")
     laptop.run([name if word.startswith("vault-2026") else word for word in export])
 
@@ -166,7 +166,7 @@ def test_procedures_end_in_a_cluster_that_can_be_restored(laptop: Laptop):
     assert laptop.perform(steps[-2:]).passed
 
     # The running Vault is restored too, by meshlab and by its own tool.
-    name = laptop.run(snapshot)["copy"]
+    name = laptop.run(snapshot).name
     assert laptop.apply(replace(request, snapshot=Path(name))).passed
     assert not any(map(laptop.accepts, (root, colleague, stolen)))
     with laptop.connect() as context:

@@ -83,6 +83,12 @@ def test_standby_snapshot_can_be_restored(on_vault: OperationContext, vault_serv
     on_vault.secret_store.put(
         VAULT_AUTHORITY, Secret(f"{pair.certificate}\0{pair.key.reveal()}"), replace=True
     )
+
+    def disable_login() -> None:
+        with connect_to_active(on_vault, PODS) as client:
+            client.request_secret("DELETE", "sys/auth/keeper")
+
+    retry_on_leader(disable_login)  # Another test may have enabled it on these shared servers.
     write_secret(on_vault, "of the night")
     standby = (find_leader(on_vault) + 1) % 3
     record = vault_servers.pod(standby) / "snapshots/newest"
