@@ -7,6 +7,7 @@ import json
 from typing import Any
 
 import pytest
+import yaml
 from hypothesis import given
 
 from fakes.malformed_input import corrupted_lines, mistyped_objects
@@ -15,6 +16,7 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.omni import OmniParser
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import FileParser
+from meshlab.incident.pipeline import analyse_files
 
 
 def read_located(text: str) -> list[LocatedRecord]:
@@ -214,3 +216,24 @@ def test_malformed_lines_do_not_raise(line: str) -> None:
 @given(mistyped_objects(ITEMS))
 def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
     list(OmniParser().parse_item(item) or ())
+
+
+@pytest.mark.parametrize("is_connected", [True, False])
+def test_statuses_without_a_hostname_belong_to_their_own_machines(tmp_path, is_connected):
+    statuses = []
+    for name, is_ready in (("worker-1", True), ("worker-2", False)):
+        metadata = {"id": f"78d54f29-346a-462b-b847-9617ee33dfc{name[-1]}", "updated": "2026-05-02T03:04:05Z"}
+        machine = {"connected": is_ready or is_connected, "network": {"hostname": name}}
+        member = {"ready": is_ready, "stage": "running"}
+        statuses += [
+            {"metadata": metadata | {"type": "MachineStatuses.omni.sidero.dev"}, "spec": machine},
+            {"metadata": metadata | {"type": "ClusterMachineStatuses.omni.sidero.dev"}, "spec": member},
+        ]
+    (tmp_path / "omni.yaml").write_text(yaml.safe_dump_all(statuses))
+
+    checks = analyse_files([tmp_path / "omni.yaml"], tmp_path / "incident").to_dict()["capture"]["checks"]
+
+    assert sorted((check["name"], check["healthy"]) for check in checks) == [
+        ("worker-1", True),
+        ("worker-2", False),
+    ]

@@ -101,6 +101,10 @@ def resource_record(
             health, status = _parse_omni_machine(fields, updated)
         case "MachineStatus" | "MachineStatuses" | "ClusterMachineStatus" | "ClusterMachineStatuses":
             kind = "TalosMachine"
+            if resource_type.startswith(
+                "Cluster"
+            ):  # Omni reports on other machines, whose UUIDs are the ids.
+                node = node or identity
             name = node or identity
             health, status = _parse_machine(fields, updated)
         case "KubeSpanPeerStatus" | "KubeSpanPeerStatuses":
