@@ -197,6 +197,8 @@ def recent(summary: Summary, shown: Iterable[Entry] = ()) -> list[Entry]:
 def _templates(summary: Summary, errors: Iterable[UnclassifiedError], shown: Iterable[Entry]) -> list[Entry]:
     times = Times(summary)
     quoted = {quote.place for entry in shown for quote in entry.quotes}
+    # The state already reports these objects.
+    quoted.update(place for check in summary.capture.checks for place in check.proof)
     tables = {file.path for file in summary.files if "csv" in file.formats}
     entries = []
     for error in errors:
