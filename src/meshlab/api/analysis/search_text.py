@@ -183,7 +183,7 @@ class SearchWording:
             return
         if not is_unsettled:
             text += f". But it fails clearly fewer requests than today in only {100 * certainty.gains:.0f} %"
-        if certainty.measurement:
+        if certainty.wins_if_low is not None and certainty.wins_if_high is not None:
             yield WarningNote(
                 f"{text}: {100 * certainty.wins_if_low:.0f} % if {certainty.measurement} is low, "
                 f"and {100 * certainty.wins_if_high:.0f} % if it is high. {certainty.advice}."
