@@ -9,6 +9,7 @@ import queue
 import random
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +64,31 @@ def shows_run(panel: BringUpPanel, status: RunStatus | None) -> bool:
         and panel._bar.value == len(status.completed_steps)
         and panel._run_all.disabled == (status.state == "done")
     )
+
+
+def test_the_steps_catch_up_if_a_run_ends_between_the_panels_two_reads(
+    tmp_path: Path, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plan = make_plan(make_step(FakeCloud(tmp_path / "world").path, "a", "named"))
+    panel = BringUpPanel(plan, reference(), target, dict, runner=get_fake_runner())
+    panel.widget()
+    panel._approval_input.value = format_approval_phrase(plan)
+    read_status = RunHandle.read_status
+
+    def read_earlier_status(handle: RunHandle) -> RunStatus:
+        return replace(read_status(handle), steps={"a": "working"})
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RunHandle, "read_status", read_earlier_status)
+        panel._run_all.click()
+        until(lambda: panel.status().startswith("Done"), "the run to end")
+        panel._follow()
+        assert panel._steps.states == {"a": "working"}
+
+    panel._follow()
+
+    assert panel._steps.states == {"a": "done"}
+    close(panel)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -112,7 +112,7 @@ class BringUpPanel(Panel):
         self._unchanged_steps = list_unchanged_steps(self.plan)
         self._records: list[Record] = []
         self._run_status: RunStatus | None = None
-        self._rendered_record_count = -1  # -1 forces the first render, even with no records
+        self._rendered_progress: tuple[int, dict[str, str]] | None = None
         self._position: object = None  # the state and the next step that are displayed
         self._position_since_s = 0.0
         self._cluster_view = ClusterView(self.plan, topology, read_states, self._lock)
@@ -473,7 +473,8 @@ class BringUpPanel(Panel):
                 self._select_next_step()
             if self._state == "failed":
                 threading.Thread(target=self.follow_another, name="meshlab-another", daemon=True).start()
-        if self._rendered_record_count != len(self._records):
+        # The records can be one reading ahead of the steps' states, so either may change alone.
+        if self._rendered_progress != (len(self._records), self.steps):
             self._show_steps()
         selected = self.plan[self._steps.chosen] if self._steps.chosen else None
         self._cluster_view.follow(self.steps, selected, is_running=is_running)
@@ -499,7 +500,7 @@ class BringUpPanel(Panel):
     @synchronized
     def _show_steps(self) -> None:
         """Show the progress. An unchanged step is listed only on request, or if the run found work for it."""
-        self._rendered_record_count = len(self._records)
+        self._rendered_progress = (len(self._records), self.steps)
         idle = {name for name, state in self.steps.items() if state in ("waiting", "adopted")}
         folded = (
             set() if self._show_unchanged.value else (self._unchanged_steps & idle) - {self._steps.chosen}
