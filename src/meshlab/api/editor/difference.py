@@ -1,4 +1,4 @@
-"""Show what an edit or a save changes in a spec. A notebook stores this, so possible secrets are hidden."""
+"""Show the changes of an edit or a save to a spec. A notebook stores them, so possible secrets are hidden."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def _redirect_native_stdout() -> Iterator[None]:
 
 
 def _build_matrix(bounds: Sequence[Bound], limits: Array) -> tuple[Array, Array]:
-    """Return the gains and the deficit of each bound that some plan misses, as fractions of what it needs."""
+    """Return the gains and the deficit of each bound that a plan can miss, relative to its required amount."""
     rows = np.array([np.append(b.gains, b.needed - b.current) / b.needed for b in bounds if b.needed > 0])
     gains, deficits = rows[:, :-1], rows[:, -1]
     gains *= expand(limits) > 0  # changes `rows` too

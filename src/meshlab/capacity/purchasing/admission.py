@@ -103,8 +103,8 @@ class Quotas:
 
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
-        # By quota: what today's pods take, what autoscalers may add, what accepted patches add, and the largest
-        # extra pod of their rollouts.
+        # By quota: the usage of today's pods, the additions of autoscalers and of accepted patches, and the
+        # largest extra pod of their rollouts.
         self._used: dict[tuple[str, ...], float] = defaultdict(float)
         self._scale_up: dict[tuple[str, ...], float] = defaultdict(float)
         self._granted: dict[tuple[str, ...], float] = defaultdict(float)
@@ -152,7 +152,7 @@ def _iter_quotas(workload: Workload) -> Iterator[tuple[tuple[str, ...], RequestR
 
 
 def _get_charge(workload: Workload, rule: RequestRule) -> float:
-    """Return what one pod takes from a quota."""
+    """Return the amount that one pod counts against a quota."""
     side, _, name = rule.resource.partition(".")
     if side == "limits" and name in _RESOURCES:
         return _sum_pod(workload.containers).get_limit(_RESOURCES[name])

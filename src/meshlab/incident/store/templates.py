@@ -147,7 +147,9 @@ def build_templates(folder: Path) -> list[LogTemplate]:
         LogTemplate(
             hashlib.sha256(masked.encode()).hexdigest()[:12],
             masked,
-            level or guess_level(example) or ("warning" if key in failing else "info"),
+            level
+            or guess_level(example)
+            or ("warning" if (masked, level, program, file, node, kind) in failing else "info"),
             program or infer_program(file),
             file,
             node,
@@ -157,8 +159,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             example,
             first_times[file],
         )
-        for key, (example, times, lines) in groups.items()
-        for masked, level, program, file, node, kind in (key,)
+        for (masked, level, program, file, node, kind), (example, times, lines) in groups.items()
     ]
 
 

@@ -101,9 +101,8 @@ def resource_record(
             health, status = _parse_omni_machine(fields, updated)
         case "MachineStatus" | "MachineStatuses" | "ClusterMachineStatus" | "ClusterMachineStatuses":
             kind = "TalosMachine"
-            if resource_type.startswith(
-                "Cluster"
-            ):  # Omni reports on other machines, whose UUIDs are the ids.
+            # Omni reports on other machines, whose UUIDs are the ids.
+            if resource_type.startswith("Cluster"):
                 node = node or identity
             name = node or identity
             health, status = _parse_machine(fields, updated)
